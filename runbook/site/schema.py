@@ -247,8 +247,9 @@ class HostParameters(Parameters):
     read_only: Switch = False  # plan, apply and verify leave this host out; quorums still count it
     # parameters that have another value on this host, by their dotted names, such as {mesos.slave.work_dir: /data}
     overrides: dict[str, JsonValue] = {}
-    # ZooKeeper's id of this member (2.2.1); null: the position among the zookeeper hosts, from 1
-    myid: Annotated[int, Field(strict=True, ge=1, le=255)] | None = None
+    # ZooKeeper's id of this member (2.2.1); null: the position among the zookeeper hosts, from 1. ZooKeeper's guide
+    # advises 1 to 255, but the server takes any of Java's long numbers
+    myid: Annotated[int, Field(strict=True, ge=0, lt=2**63)] | None = None
     observer: Switch = False  # a ZooKeeper member without a vote: it serves clients and does not count for the majority
     zookeeper: HostZooKeeperParameters = Field(default_factory=HostZooKeeperParameters)
     master: HostFlagsParameters = Field(default_factory=HostFlagsParameters)

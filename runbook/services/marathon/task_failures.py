@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from runbook.causes import Area, Kind, KnownCause, logged
 from runbook.findings import Finding
 from runbook.secrets import mask
+from runbook.services.registry import docker_errors
 
 BOARD = "runbook board SITE"
 
@@ -21,7 +23,7 @@ def _revealed(name: str, cause: str, pattern: str, hint: str, source: str, follo
         source=source,
         command=BOARD,
         kind=Kind.EFFECT,
-        pattern=re.compile(pattern),
+        pattern=re.compile(pattern) if pattern else None,
         follows=follows,
     )
 
@@ -40,11 +42,10 @@ PORT_TAKEN = _revealed(
     "stop that process on {host} if it is unused, or remove its port from mesos.slave.ports",
     "d2iq-archive/marathon#769; Docker, libnetwork's portallocator",
 )
-_PULL = r"Failed to (?:run )?'[^']*docker[^']* pull "
 REGISTRY_REFUSES = _revealed(
     "pull-denied",
     "the registry refuses to hand out the image",
-    rf"{_PULL}.*(?:[Uu]nauthorized|authentication required|no basic auth credentials|40[13] [A-Z])",
+    "",
     "give {app} an archive with a valid .docker/config.json among its uris",
     "d2iq-archive/marathon#1482",
     follows=Area.REGISTRY,
@@ -52,7 +53,7 @@ REGISTRY_REFUSES = _revealed(
 IMAGE_MISSING = _revealed(
     "image-missing",
     "the image is not in the registry",
-    rf"{_PULL}.*(?:not found|manifest unknown|does not exist)",
+    "",
     "push the image {image}, or correct its name in {app}; old versions of Docker also report missing credentials so",
     "mesosphere-backup/multiverse#93",
     follows=Area.REGISTRY,
@@ -60,12 +61,13 @@ IMAGE_MISSING = _revealed(
 PULL_FAILS = _revealed(
     "pull-fails",
     "the image cannot be pulled",
-    _PULL,
+    r"Failed to (?:run )?'[^']*docker[^']* pull ",
     "run `docker pull {image}` on {host}, and repair what it reports, or correct the image of {app}",
     "d2iq-archive/marathon#1083",
     follows=Area.REGISTRY,
 )
 PULLS = (REGISTRY_REFUSES, IMAGE_MISSING, PULL_FAILS)
+"""A line reveals only the last. The table in `docker_errors` tells them apart."""
 REVEALED = (
     OUT_OF_MEMORY,
     PORT_TAKEN,
@@ -169,11 +171,14 @@ def explain_failure(
     message = " ".join(mask(failure.get("message") or "(no message)").split())
     revealed = dict(logged([*logs, *stderr, message], REVEALED))
     cause = next((cause for cause in REVEALED if cause in revealed), None) or _by_status(failure["state"], message)
+    if cause is PULL_FAILS:
+        output = message if _is_pull(message) else revealed[cause]
+        cause, reason = _explain_pull(output.rpartition("stderr = ")[2])  # without the command, which is long
+        evidence = f"{failure['state']}: pull of {values['image']}: {reason} ({failure['taskId']}){note}"
+        return cause.finding(failure["host"], evidence, involves=(), severity=None, **values)
     printed = [line.strip() for line in stderr if line.strip() and not _OF_MESOS.match(line)]
     if cause in revealed and cause.pattern and not cause.pattern.search(message):
         evidence = f"{failure['state']}: {revealed[cause]}"
-    elif cause in PULLS:  # the command and its status would push Docker's own words off the line
-        evidence = f"{failure['state']}: pull of {values['image']}: {message.rpartition('stderr = ')[2]}"
     else:
         evidence = f"{failure['state']}: {message}"
         if printed:
@@ -181,6 +186,20 @@ def explain_failure(
     return cause.finding(
         failure["host"], f"{evidence} ({failure['taskId']}){note}", involves=(), severity=None, **values
     )
+
+
+def _is_pull(message: str) -> bool:
+    return any(logged([message], [PULL_FAILS]))
+
+
+def _explain_pull(output: str) -> tuple[KnownCause, str]:
+    """Return the cause of a failed pull with the hint for Docker's error, and the evidence."""
+    known = docker_errors.find_known(output)
+    if known is None:
+        return IMAGE_MISSING if docker_errors.NO_SUCH_IMAGE.search(output) else PULL_FAILS, output
+    if known.id == "pull.credentials":  # a task does not use the login of chapter 7
+        return REGISTRY_REFUSES, output
+    return replace(PULL_FAILS, hint=known.hint), f"{known.cause}: {output}"
 
 
 def _by_status(state: str, message: str) -> KnownCause:

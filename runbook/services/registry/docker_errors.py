@@ -1,4 +1,4 @@
-"""The errors that Docker prints when a push or a pull of chapter 7 fails (document 7.5)."""
+"""The errors that Docker prints when a push or a pull fails, in chapter 7 or for a task (document 7.5)."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ KNOWN: tuple[KnownCause, ...] = (
     ),
     _known(
         "credentials",
-        r"no basic auth credentials|unauthorized: authentication required|401 Unauthorized",
+        r"no basic auth credentials|[Uu]nauthorized|authentication required",
         "the registry requires a user and a password, and got none or wrong ones",
         "correct registry.user and registry.password, then run section 7.3; for manual use, run docker login",
     ),

@@ -10,12 +10,14 @@ from dataclasses import replace
 from runbook.causes import Kind, KnownCause
 from runbook.causes.rule import Rule
 from runbook.facts.files import PathStatus
+from runbook.facts.logs import JournalLines
 from runbook.facts.system import Platform
+from runbook.facts.units import Unit
 from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.common.rules.daemon import ROLLOUT, HostDaemon, daemon_rule
 from runbook.services.common.rules.limits import memory_evidence
-from runbook.services.common.rules.log import recent_lines
+from runbook.services.common.rules.log import errors_among, recent_lines
 
 STOPPED = KnownCause(
     "daemon.stopped",
@@ -111,6 +113,8 @@ def _down(daemon: HostDaemon) -> Iterator[Finding]:
         yield unusable
     elif fault := _unit_fault(daemon):
         yield daemon.finding(BROKEN_UNIT, f"{daemon.unit_name}.service: {fault}")
+    elif required := _find_failed_requirement(daemon):
+        yield required
     elif memory_evidence(daemon):
         return
     elif daemon.was_killed and not daemon.is_restarting:
@@ -157,6 +161,21 @@ def _unusable_programs(daemon: HostDaemon) -> Iterator[Finding]:
         elif not file.mode & 0o111:
             finding = daemon.finding(NOT_EXECUTABLE, f"{path} has the mode {file.mode:o}; {daemon.state}", path=path)
             yield daemon.then_start(finding, f"chmod +x {shlex.quote(path)}")
+
+
+def _find_failed_requirement(daemon: HostDaemon) -> Finding | None:
+    """Return the finding for a failed unit that the daemon's unit requires, such as docker.socket."""
+    names = " ".join(map(daemon.unit_property, ("Requires", "Requisite", "BindsTo"))).split()
+    names = [name for name in names if not name.endswith((".target", ".slice"))]  # these do not fail
+    for unit in daemon.host.existing(map(Unit, names)):
+        if unit.active == "failed":
+            journal = daemon.host.need(JournalLines(("-b", "-n", "20", "-u", unit.id), 20))
+            errors = "; ".join((errors_among(journal.lines) or journal.lines)[-3:]) or "nothing"
+            evidence = f"{daemon.unit_name}.service requires {unit.id}, which has failed; its log ends with: {errors}"
+            hint = f"repair what {unit.id} reports, then start {daemon.program}"
+            command = f"systemctl status -l -- {shlex.quote(unit.id)}"
+            return replace(daemon.finding(BROKEN_UNIT, evidence), hint=hint, command=command)
+    return None
 
 
 def _unit_fault(daemon: HostDaemon) -> str:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from runbook._util.wording import plural
+from runbook._util.wording import duration, plural
 from runbook.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
@@ -26,6 +26,9 @@ from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.tables import seconds
 from runbook.services.marathon.task_failures import BOARD, LOST, explain_failure
+
+LONG_DELAY = 60
+"""Seconds from which a hint tells how to end a launch delay."""
 
 
 def _of_tasks(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:
@@ -151,7 +154,7 @@ def explain(
     if count and slaves is not None and not delay:
         findings += explain_waiting(app.id, as_capacity(slaves).place(app), count)
     elif count and not findings:
-        findings.append(explain_queued(count, delay))
+        findings.append(_with_delay(explain_queued(count, delay), app, delay))
     return _outside_a_site(app.id, [*findings, *explain_tasks(app)])
 
 
@@ -183,7 +186,16 @@ def explain_last_failure(
     failure = app.raw["lastTaskFailure"]
     note = f"; next attempt in {delay} s" if delay else ""
     values = {"app": app.id, "image": app.image or "IMAGE", "mem": f"{app.resources.mem:g}"}
-    return explain_failure(failure, stderr, logs, note, host=host or failure["host"], **values)
+    finding = explain_failure(failure, stderr, logs, note, host=host or failure["host"], **values)
+    return _with_delay(finding, app, delay)
+
+
+def _with_delay(finding: Finding, app: MarathonApp, delay: float) -> Finding:
+    """Add to a hint how to end a long launch delay, which outlasts its cause."""
+    if delay < LONG_DELAY:
+        return finding
+    way = f"restart the app, or send Marathon DELETE /v2/queue{app.id}/delay"
+    return replace(finding, hint=f"{finding.hint}. Then end the launch delay of {duration(delay)}: {way}")
 
 
 def explain_tasks(app: MarathonApp) -> Iterator[Finding]:

@@ -217,6 +217,17 @@ def test_members_in_a_dynamic_file_are_read() -> None:
     assert "myid" not in draft.data["hosts"][0]
 
 
+@pytest.mark.parametrize("ids", [(1001, 1002, 1003), (0, 1, 2)])
+def test_the_ids_of_a_working_ensemble_are_kept(ids: tuple[int, ...]) -> None:
+    lines = "".join(f"server.{myid}=198.51.100.1{n}:2888:3888\n" for n, myid in enumerate(ids, start=1))
+
+    def numbered(host: ModelHost) -> None:
+        host.write("/etc/zookeeper/conf/zoo.cfg", f"dataDir=/var/lib/zookeeper\n{lines}")
+
+    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), [], node1=numbered, node2=numbered, node3=numbered)
+    assert tuple(host.myid for host in Site.parse(json.dumps(draft.data), PATH).hosts) == ids
+
+
 def test_differences_name_the_hosts_that_share_them() -> None:
     changed, failed = Status.WOULD_CHANGE, Status.FAILED
     results = [StepResult(f"node{n}", "file /x", changed, "edit", "-a\n+b\n") for n in (1, 2)]

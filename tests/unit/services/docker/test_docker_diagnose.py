@@ -19,6 +19,7 @@ from runbook.facts.logs import JournalLines, LogLines
 from runbook.facts.names import Interfaces
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts
+from runbook.services.common.rules.starting import down
 from runbook.services.docker.diagnose import explain
 from runbook.services.docker.rules import daemon, network, storage
 from tests.support.models.cluster import ModelCluster
@@ -65,6 +66,15 @@ def test_a_daemon_hangs_even_if_only_its_list_does() -> None:
         assert (finding.id, finding.evidence) == ("docker.hung", "process 7 runs: Docker did not answer within 5 s")
         assert "ends all containers on node1" in finding.hint
         assert ids(daemon.LOG, host) == []
+
+
+def test_a_failed_unit_that_docker_requires_is_quoted_in_place_of_a_start() -> None:
+    host = stopped_docker(properties={"Requires": "docker.socket basic.target"})
+    host.unit("docker.socket", id="docker.socket", active="failed")
+    host.given[JournalLines] = LogLines(("Failed to create listening socket (/run/docker.sock): Address in use",))
+    (finding,) = found(down(daemon.DockerDaemon), host)
+    assert "requires docker.socket, which has failed; its log ends with: Failed to create" in finding.evidence
+    assert finding.command == "systemctl status -l -- docker.socket"
 
 
 def test_a_daemon_that_has_just_started_is_not_restarted() -> None:

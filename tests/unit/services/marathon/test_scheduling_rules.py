@@ -490,6 +490,7 @@ def test_a_rollback_is_offered_only_if_it_is_safe_and_with_its_harm(command: str
         (f"{PULL}Error: image web:1 not found", [], [], "image-missing", "pull of web:1: Error: image"),
         (f"{PULL}no basic auth credentials", [], [], "pull-denied", "credentials"),
         (f"{PULL}dial tcp: connection refused", [], [], "pull-fails", "refused"),
+        (f"{PULL}filesystem layer verification failed for digest", [], [], "pull-fails", "does not match its digest"),
         (
             "exited with status 125",
             ["Bind for 0.0.0.0:8401 failed: port is already allocated"],
@@ -534,6 +535,12 @@ def test_an_old_failure_explains_only_a_delayed_app() -> None:
         ("/hello", "app.tasks-fail")
     ]
     assert roots(model(three(), [app | {"tasks": [task(1)], "tasksRunning": 1}]), *APP_RULES) == []
+
+
+@pytest.mark.parametrize(("delay", "is_long"), [(9, False), (3000, True)])
+def test_a_long_delay_adds_how_to_end_it(delay: int, is_long: bool) -> None:
+    (finding,) = model(three(), [failing("Command exited with status 3")], queue(delay)).found(app_rules.failing)
+    assert ("DELETE /v2/queue/hello/delay" in finding.hint) == is_long
 
 
 def test_a_recent_failure_tells_more_than_the_unknown_health_of_the_next_task() -> None:
