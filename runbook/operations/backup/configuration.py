@@ -155,8 +155,7 @@ class ConfigurationPart(RestorablePart):
         def save_host(host: HostParameters) -> None:
             files = start_files(self.hosts, host)
             archive = self._read(host, files.paths)
-            links = archive.links.saved
-            writer.add(_entry(host), archive.chunks, **({"links": links} if links else {}))
+            writer.add(_entry(host), archive.chunks, links=archive.links.saved)
             for text in self._find_unsaved(host, archive):
                 unsaved.setdefault(text, []).append(host.name)
             if files.containers:

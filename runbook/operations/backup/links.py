@@ -73,7 +73,7 @@ class LinkTargets:
             self.unsaved[str(link)] = f"{target}, which does not exist"
             if host.value(PathStatus(str(target.parent))) is None:
                 self.missing_directories.add(str(target.parent))
-        elif any(PurePosixPath(path).is_relative_to(target) for path in (link, *roots)):
+        elif any(PurePosixPath(path).is_relative_to(target) for path in (str(link), *roots)):
             self.unsaved[str(link)] = f"{target}, which contains the configuration itself"
         elif (host.value(QuickUsage(str(target))) or file.size) > LARGEST_TARGET:
             self.unsaved[str(link)] = f"{target}, which has more than {size(LARGEST_TARGET)}"

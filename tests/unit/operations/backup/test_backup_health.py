@@ -238,7 +238,7 @@ def with_rows(store: Store, *counts: int) -> list[Backup]:
 def test_the_last_copy_from_before_a_shrink_is_reported_and_kept_until_the_loss_is_accepted(store: Store) -> None:
     _, good, _, last = with_rows(store, 9000, 9500, 20, 40)
     assert "the last backup has lost content" in checked(store, "database")
-    assert "the last backup has lost content" not in checked(store, "database", 8)
+    assert "the last backup has lost content" not in checked(store, "database", backups.LOSS_REPORTED.days + 1)
     assert "(shrunk from 9,500 rows to 40 since)" in command("prune", store, "--keep-last", 1, "--yes").output
     assert [backup.id for backup in store.readable("test")] == [good.id, last.id]
     command("prune", store, "--keep-last", 1, "--yes", "--last-copies")
