@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from types import FrameType
 
 from runbook._util.stdio import write_to_terminal
+from runbook.errors import RunbookError
+from runbook.events import emit_note
 
 DEFERRED = "stopping at a safe point: a change in progress ends first, with its rollback. Interrupt again to abort.\n"
 
@@ -88,6 +90,10 @@ def interruptible(is_stopping: Callable[[], bool] = lambda: False) -> Iterator[I
         _running = interruption
         signal.signal(signal.SIGINT, handle)
         yield interruption
+    except RunbookError:
+        if interruption.is_noted:  # the failure is the outcome, so nothing else would show the request
+            emit_note("a stop was requested; the change in progress ended first, and failed")
+        raise
     finally:
         _running = None
         signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -554,3 +554,4 @@ def test_ctrl_c_lets_a_restart_end_with_its_rollback_and_begins_no_other(
         shop.roll(content)
     assert (shop.running("node1"), shop.path("node1").read_text()) == (running, running)
     assert (shop.pid("node2"), shop.path("node2").read_text()) == (other, "good")
+    assert any("a stop was requested" in note for note in shop.notes()) == (error is not KeyboardInterrupt)

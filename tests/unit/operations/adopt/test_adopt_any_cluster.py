@@ -656,9 +656,10 @@ def test_members_with_the_same_id_are_written(cluster: Cluster) -> None:
 def test_a_port_that_is_no_number_is_no_crash(cluster: Cluster) -> None:
     master = cluster["node1"].processes[PIDS["mesos-master"]]
     cluster["node1"].processes[master.pid] = replace(master, arguments=(*master.arguments, "--port=http"))
-    parameter, entry = problems(cluster.adopt())
+    result = cluster.adopt()
+    (parameter,) = problems(result)
     assert "hosts[0].overrides.mesos.master.port: expected a whole number" in parameter
-    assert "as_found.mesos_master.port.node1: 'http' is not a value" in entry
+    assert result.site.as_found["mesos_master.port"] == {"node1": "http"}
 
 
 def test_any_name_of_the_file_gives_a_name_of_the_cluster(cluster: Cluster) -> None:

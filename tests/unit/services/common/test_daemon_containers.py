@@ -20,6 +20,7 @@ from runbook.facts.system import HostPlatform
 from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.operations.backup.configuration import ConfigurationPart
+from runbook.operations.backup.links import LinkTargets
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.inventory import HostSoftware
 from runbook.operations.backup.start_files import start_files
@@ -380,8 +381,10 @@ def test_a_backup_has_the_definition_and_the_files_of_a_container(on: Callable[.
 def test_a_backup_without_the_settings_of_a_container_is_not_whole(
     on: Callable[..., Hosts], monkeypatch: pytest.MonkeyPatch, host: ModelHost, cause: str
 ) -> None:
-    monkeypatch.setattr(ConfigurationPart, "_archive", lambda *_: iter(()))
-    writer = SimpleNamespace(add=lambda *_: None, add_json=lambda *_: None)
+    monkeypatch.setattr(
+        ConfigurationPart, "_read", lambda *_: SimpleNamespace(chunks=(), files={}, links=LinkTargets())
+    )
+    writer = SimpleNamespace(add=lambda *_, **facts: None, add_json=lambda *_: None, uncovered=[])
     summary = ConfigurationPart(on(host), BackupSelection()).save(writer)
     health = PartHealth(holds=frozenset(summary["holds"]), lacks=summary.get("lacks", {}))
     assert (health.is_whole, "containers of node1" in health.holds) == (not cause, not cause)
