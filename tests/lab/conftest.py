@@ -45,7 +45,7 @@ ORDER = (
     *("test_own_apps_nodes", "test_own_cluster", "test_reviewed_plan"),
     *("test_tutorial", "test_benchmarks_nodes"),
     "test_backup_nodes",
-    "test_backup_parts_nodes",
+    *("test_backup_parts_nodes", "test_backup_faults_nodes"),
     *("test_restore_into_nodes", "test_binary_log"),
     *("test_damage", "test_troubles"),
     *("test_six_commands", "test_nightly"),
