@@ -49,7 +49,7 @@ The part `configuration` has them, and a rollout writes what the programs need.
 # Only the installed build is taken, with intact digests. yum downloads, and installs nothing.
 # yum 3 does not copy from a `file://` repository, and saves each transaction that it does not run in TMPDIR.
 _ORIGINALS = r"""
-found=$(mktemp -d -p /var/tmp) || exit 1
+found=$(mktemp -d -p /var/tmp) && [ -d "$found" ] || exit 1
 trap 'rm -rf "$found"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 mkdir "$found/builds" "$found/downloads"
