@@ -80,7 +80,7 @@ class _SiteHistory:
             is_doubtful = health.unfinished or part in self._refuted[backup.id]
             later = in_any if is_doubtful else in_trusted
             sizes = read_sizes(backup.manifest, part)
-            if items := later.missing(part, health, sizes):
+            if items := later.missing(part, health, sizes, is_routine=backup.manifest.is_routine):
                 yield backup.id, items
             if backup.manifest.is_routine:
                 in_any.add(health, sizes)
@@ -147,22 +147,26 @@ class _HeldItems:
         self._filled: set[str] = set()
         self._unlisted: set[str] = set()
         self._largest: ItemSizes = {}
+        self._next: ItemSizes = {}
 
     def add(self, health: PartHealth, sizes: ItemSizes) -> None:
         self._holds |= health.holds
         self._filled |= health.filled
         self._unlisted.add(health.unlisted)
+        self._next |= sizes
         for item, amounts in sizes.items():
             largest = self._largest.setdefault(item, {})
             largest |= {unit: max(amount, largest.get(unit, 0)) for unit, amount in amounts.items()}
 
-    def missing(self, part: str, health: PartHealth, sizes: ItemSizes) -> list[str]:
-        """Return the items of a further copy that none of these holds, or that all hold empty or much smaller."""
+    def missing(self, part: str, health: PartHealth, sizes: ItemSizes, *, is_routine: bool) -> list[str]:
+        """Return the items of an earlier copy that none of these holds, or that all hold empty or much smaller."""
         gone = health.holds - self._holds
         emptied = health.filled - self._filled - gone
         items = [f"{part}: {item}" for item in sorted(gone)]
         items += [f"{part}: {item} (empty in later backups)" for item in sorted(emptied)]
         shrunk = find_shrunk(sizes, self._largest)
+        if is_routine:  # what has grown again after a loss may be other content
+            shrunk = find_shrunk(sizes, self._next) | shrunk
         items += [f"{part}: {item} (shrunk {text} since)" for item, text in shrunk.items() if item not in emptied]
         if health.unlisted and health.unlisted not in self._unlisted:
             items.append(f"{part}: possibly items that a manifest of format 1 does not name")

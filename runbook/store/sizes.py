@@ -34,7 +34,7 @@ def find_shrunk(earlier: ItemSizes, later: ItemSizes) -> dict[str, str]:
 
 def _describe_loss(before: Mapping[str, int], after: Mapping[str, int]) -> str:
     units = [unit for unit in _NOISE if unit in before and unit in after]
-    if "bytes" in units:  # these leave out the logs, which rotate
+    if "bytes" in units and after.get("logs"):  # the archive shrinks when logs rotate, which leaves some log
         units.remove(_ARCHIVE)
     for unit in units:
         if before[unit] - after[unit] > max(after[unit], _NOISE[unit]):

@@ -79,7 +79,8 @@ def checked(
 
 def is_log(path: str) -> bool:
     """Return whether a file is named like a log, rotated or not."""
-    return bool(_LOG.search(path))
+    is_numbered = re.search(r"(^|/)\d+\.log$", path)  # as the data of Kafka and LevelDB
+    return bool(_LOG.search(path)) and not is_numbered
 
 
 def list_script(paths: str, excluded: Iterable[str] = ()) -> str:

@@ -18,6 +18,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError, StoreFull
 from runbook.events import Note
+from runbook.facts.fact import FactUnknown
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, list_script, members
 from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.links import (
@@ -27,6 +28,7 @@ from runbook.operations.backup.links import (
     find_real_path,
     follow_links,
     is_below,
+    list_data_directories,
 )
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.start_files import start_files
@@ -90,7 +92,9 @@ def archive_script(site: Site, more: Iterable[str] = (), *, listed: bool = False
     """
     known, more = known_paths(site), tuple(more)
     paths = [f"{path}/." if path == site.zookeeper.conf_dir else path for path in known]
-    paths += (path for path in more if not is_below(PurePosixPath(path), known))
+    paths += (
+        path for path in more if not is_below(PurePosixPath(path), {*known, *more} - {path}) and path not in known
+    )
     excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
     relative = " ".join(quote(path.lstrip("/")) for path in paths)
     listing = list_script('"$@"', (path.lstrip("/") for path in _START_BLOCKS)) if listed else ""
@@ -155,7 +159,7 @@ class ConfigurationPart(RestorablePart):
         def save_host(host: HostParameters) -> None:
             files = start_files(self.hosts, host)
             archive = self._read(host, files.paths)
-            writer.add(_entry(host), archive.chunks, links=archive.links.saved)
+            writer.add(_entry(host), archive.chunks, links=archive.links.saved, private=sorted(archive.links.private))
             for text in self._find_unsaved(host, archive):
                 unsaved.setdefault(text, []).append(host.name)
             if files.containers:
@@ -178,12 +182,15 @@ class ConfigurationPart(RestorablePart):
         return {**summary, "lacks": lacks} if lacks else summary
 
     def _find_unsaved(self, host: HostParameters, archive: _HostArchive) -> Iterator[str]:
-        """Name what the saved files refer to, and the archive lacks. Raises FactUnknown and HostUnreachable."""
+        """Name what the saved files refer to, and the archive lacks. Raises HostUnreachable."""
         yield from (f"the target of the link {link}: {reason}" for link, reason in archive.links.unsaved.items())
         seen, _ = follow_links(archive.files, archive.links.saved, known_paths(self.site.on(host)))
         texts = (file.content for file in archive.files.values())
-        for path in find_named_files(self.hosts.reading(host.name), texts, {*archive.files, *seen}):
-            yield f"{path}, which the configuration names"
+        try:
+            for path in find_named_files(self.hosts.reading(host.name), texts, {*archive.files, *seen}):
+                yield f"{path}, which the configuration names"
+        except FactUnknown as error:
+            yield f"possibly other files that the configuration names: {error.message}"
 
     def needs(self, backup: Backup) -> list[str]:
         return [_entry(host) for host in self._restored(backup)]
@@ -226,14 +233,11 @@ class ConfigurationPart(RestorablePart):
         except ARCHIVE_ERRORS as error:
             return ConfigurationPlan((_unreadable(host, error),))
         known = known_paths(self.site.on(host))
-        links = backup.manifest.entries[_entry(host)].facts.get("links", {})
-        saved, _ = follow_links(archived, links, known)
-        # Only a link that is as it was saved is written through. Any other one may lead anywhere.
-        unchanged = {
-            link: target
-            for link, target in now.links.targets.items()
-            if link in links and archived[PurePosixPath(link)] == now.files[PurePosixPath(link)]
-        }
+        facts = backup.manifest.entries[_entry(host)].facts
+        links = facts.get("links", {})
+        saved, saved_places = follow_links(archived, links, known)
+        # Only a link that leads where it led is written through. Any other one may lead anywhere.
+        unchanged = {link: target for link, target in now.links.targets.items() if links.get(link) == target}
         current, places = follow_links(now.files, unchanged, known)
         myid = saved.get(PurePosixPath(_myid(self.site.on(host))))
         identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
@@ -243,6 +247,9 @@ class ConfigurationPart(RestorablePart):
             present = current.get(path)
             if wanted == present or str(path) in _START_BLOCKS:
                 continue
+            place, origin = find_real_path(path, places), find_real_path(path, saved_places)
+            is_private = is_below(origin, facts.get("private", ()))
+            is_elsewhere = place != origin or is_below(place, now.links.missing_directories)
             if not is_below(path, known):
                 objection: str | None = "not a path of this site's configuration"
             elif wanted.kind not in ("file", "directory"):
@@ -257,17 +264,20 @@ class ConfigurationPart(RestorablePart):
                 notes.append(f"{path} is left alone: {objection}")
             elif obstacle := _obstacle(path, wanted, current):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
+            elif is_private and is_elsewhere and present is None:  # its own mode may not protect it
+                obstacle = f"it was a link to {origin}, in a private directory; create both, and restore again"
+                differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif wanted == present:  # zoo.cfg differed only in what it keeps
                 continue
             elif host.read_only:
                 text = f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
                 notes.append(Note.warning(text))
             else:
-                place = find_real_path(path, places)
+                is_secret = is_private or any(_is_secret(name, wanted, present) for name in (path, origin))
                 if (parent := str(place.parent)) in now.links.missing_directories:
                     steps.setdefault(parent, Directory(parent))
-                steps[str(place)] = _step(path, place, wanted, present)
-                differences.append(_difference(host, path, place, wanted, present))
+                steps[str(place)] = _step(place, wanted, is_secret)
+                differences.append(_difference(host, path, place, wanted, present, is_secret))
         if _containers_entry(host) in backup.manifest.entries:
             notes.append("containers of daemons are left alone; `runbook backup extract` writes their definitions")
         if kept := _added_files(saved, current, known):
@@ -296,7 +306,7 @@ class ConfigurationPart(RestorablePart):
 
     def _read(self, host: HostParameters, more: Sequence[str]) -> _HostArchive:
         """Read the archive of a host; again with the targets of its links, if it has any. Raises `ARCHIVE_ERRORS`."""
-        links, roots = LinkTargets(), known_paths(self.site.on(host))
+        links, roots = LinkTargets(list_data_directories(self.site)), known_paths(self.site.on(host))
         for depth in itertools.count():
             chunks = list(self._archive(host, sorted({*more, *links.saved.values()})))
             files = _files(chunks, f"the configuration of {host.name}")
@@ -304,6 +314,7 @@ class ConfigurationPart(RestorablePart):
             found = [path for path in found if is_below(path, (*roots, *links.saved.values()))]
             if depth == DEEPEST or not links.add(self.hosts.reading(host.name), found, roots):
                 break
+        links.leave(found)
         return _HostArchive(chunks, files, links)
 
 
@@ -379,24 +390,25 @@ def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
     return is_private or names_secret_file(path.name)
 
 
-def _step(
-    path: PurePosixPath, place: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None
-) -> File | Directory:
-    """Return the step that restores `path`, which lies at `place` behind its links."""
+def _step(place: PurePosixPath, wanted: ArchivedFile, is_secret: bool) -> File | Directory:
     mode, owner, group = (wanted.attributes[name] for name in ("mode", "owner", "group"))
     if wanted.kind == "directory":
         return Directory(str(place), mode, owner, group)
-    return File(str(place), wanted.content, mode, owner, group, secret=_is_secret(path, wanted, present))
+    return File(str(place), wanted.content, mode, owner, group, secret=is_secret)
 
 
 def _difference(
-    host: HostParameters, path: PurePosixPath, place: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None
+    host: HostParameters,
+    path: PurePosixPath,
+    place: PurePosixPath,
+    wanted: ArchivedFile,
+    present: ArchivedFile | None,
+    is_secret: bool,
 ) -> Difference:
     attributes = compare_values(present.attributes if present else {}, wanted.attributes)
     content = ""
     if wanted.kind == "file" and (present is None or present.content != wanted.content):
         before = present.content if present else None
-        is_secret = _is_secret(path, wanted, present)
         content = "(secret content)\n" if is_secret else unified_diff(str(path), before, wanted.content)
     if present is None:
         summary = "create"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import TypeVar
@@ -11,9 +11,11 @@ from typing import TypeVar
 from runbook._util.wording import size
 from runbook.facts import HostFacts
 from runbook.facts.disks import QuickUsage
-from runbook.facts.files import PathStatus, RealPath
+from runbook.facts.fact import FactUnknown
+from runbook.facts.files import HostFile, PathStatus, RealPath
 from runbook.facts.packages import OwningPackage
 from runbook.operations.backup.archives import is_log
+from runbook.site import Site
 from runbook.steps.installing import from_packages
 
 Content = TypeVar("Content")
@@ -22,7 +24,9 @@ LARGEST_TARGET = 16 << 20
 """Bytes up to which the target of a link counts as configuration. A link may also lead to logs or data."""
 DEEPEST = 3
 """How many links are followed in a row, each in the target of the one before."""
-_VOLATILE = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lock", "/var/log")
+_OF_KERNEL = ("/dev", "/proc", "/sys")
+_VOLATILE = (*_OF_KERNEL, "/run", "/var/run", "/var/lock", "/var/log")
+_WORK_DIRECTORIES = ("mesos.master.work_dir", "mesos.slave.work_dir", "zookeeper.data_dir")
 _OF_SYSTEM = re.compile(r"/(s?bin|lib(64)?|usr(?!/local/))/")
 _PATH = re.compile(rb"(?:(?<=file://)|(?<![\w/.$}-]))/[\w.@+-]+(?:/[\w.@+-]+)+")
 
@@ -32,18 +36,28 @@ def is_below(path: PurePosixPath, roots: Iterable[str]) -> bool:
     return any(path.is_relative_to(root) for root in roots)
 
 
+def list_data_directories(site: Site) -> list[str]:
+    """Return the directories in which the cluster's servers keep their state."""
+    directories = [directory for name in _WORK_DIRECTORIES for directory in site.values_in_use(name)]
+    return [*directories, site.registry.data_dir, *filter(None, [site.mysql.volume])]
+
+
 @dataclass
 class LinkTargets:
     """Where the links in the configuration of one host lead.
 
+    data: the directories that are no configuration, whichever link leads there.
     targets: the real path of each link that is followed, whether or not something is there.
     unsaved: why the target of a link is not in the archive, by the link.
     missing_directories: the parents of targets that are missing too.
+    private: the targets that a directory above them hides from other users.
     """
 
+    data: Sequence[str] = ()
     targets: dict[str, str] = field(default_factory=dict)
     unsaved: dict[str, str] = field(default_factory=dict)
     missing_directories: set[str] = field(default_factory=set)
+    private: set[str] = field(default_factory=set)
     _seen: set[PurePosixPath] = field(default_factory=set)
 
     @property
@@ -62,23 +76,40 @@ class LinkTargets:
         host.load(RealPath(str(link)) for link in new)
         for link in new:
             target = PurePosixPath(host.need(RealPath(str(link))))
-            if not is_below(target, (*roots, *_VOLATILE)):
+            if is_below(target, (*roots, *_OF_KERNEL)):
+                continue
+            try:
                 self._add(host, link, target, roots)
+            except FactUnknown as error:  # a large tree may take too long to measure
+                self.unsaved[str(link)] = f"{target}, which could not be examined: {error.message}"
         return set(self.saved.values()) != before
+
+    def leave(self, links: Iterable[PurePosixPath]) -> None:
+        """Name the links that are new as not followed."""
+        self.unsaved |= {str(link): f"it is behind {DEEPEST} other links" for link in set(links) - self._seen}
 
     def _add(self, host: HostFacts, link: PurePosixPath, target: PurePosixPath, roots: Collection[str]) -> None:
         file = host.value(PathStatus(str(target)))
-        if file is None:
+        if is_below(target, (*_VOLATILE, *self.data)) or is_log(str(target)) or is_log(f"{target}/"):
+            self.unsaved[str(link)] = f"{target}, which holds logs or data"
+        elif file is None:
             self.targets[str(link)] = str(target)
             self.unsaved[str(link)] = f"{target}, which does not exist"
             if host.value(PathStatus(str(target.parent))) is None:
                 self.missing_directories.add(str(target.parent))
-        elif any(PurePosixPath(path).is_relative_to(target) for path in (str(link), *roots)):
-            self.unsaved[str(link)] = f"{target}, which contains the configuration itself"
+        elif any(PurePosixPath(path).is_relative_to(target) for path in (str(link), *roots, *self.data)):
+            self.unsaved[str(link)] = f"{target}, which contains the configuration itself, or data"
         elif (host.value(QuickUsage(str(target))) or file.size) > LARGEST_TARGET:
             self.unsaved[str(link)] = f"{target}, which has more than {size(LARGEST_TARGET)}"
         else:
+            parents = host.existing(PathStatus(str(parent)) for parent in target.parents)
+            if any(map(_hides_its_files, parents)):
+                self.private.add(str(target))
             self.targets[str(link)] = str(target)
+
+
+def _hides_its_files(directory: HostFile) -> bool:
+    return not directory.mode & 0o001
 
 
 def follow_links(

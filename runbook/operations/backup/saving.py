@@ -199,6 +199,7 @@ class BackUp(Operation):
         store = Store.create(self._root)
         if is_new:
             emit_note(f"created a new store of backups: {store.root}")
+        earlier = self._find_lost_backup(store)
         with store.writer(self.site.name, self._recipients) as writer:
             writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
             writer.uncovered += self._unsaved_registries()
@@ -208,9 +209,6 @@ class BackUp(Operation):
             emit_note(Note.detail(f"not covered: {text}"))
         conclusions.of_backup(manifest, writer.new_bytes).record()
         self._warn_of_losses(store, manifest)
-        earlier = None
-        if is_new:
-            earlier = lost_store.find_last_record(parent_of(self.directory), self.site.name, store.root)
         self.store(lost_store.STORE, lambda: str(store.root))
         if earlier:
             message = f"{store.root}: the earlier backups are gone, such as that of the record {earlier}"
@@ -225,6 +223,15 @@ class BackUp(Operation):
         sizes = f"{size(manifest.size)}, of which {size(writer.new_bytes)} are new"
         emit_note(Note.detail(f"backup {backup.id} is complete: {sizes}"))
         return self.changes()
+
+    def _find_lost_backup(self, store: Store) -> str | None:
+        """Return the record of an earlier backup to this path, if the store has none. Warn at once: saving may fail."""
+        if any(backup.manifest.is_routine for backup in store.readable(self.site.name)):
+            return None
+        earlier = lost_store.find_last_record(parent_of(self.directory), self.site.name, store.root)
+        if earlier:
+            emit_note(Note.warning(f"{store.root} has none of the earlier backups: is its disk mounted?"))
+        return earlier
 
     @staticmethod
     def _warn_of_losses(store: Store, manifest: BackupManifest) -> None:

@@ -81,7 +81,7 @@ class DataSurvey:
             "holds": sorted(directory.item for directory in self.directories),
             "apps": sorted({app for directory in whole for app in self._owners[directory]} - damaged),
         }
-        empty = sorted(item for item, amounts in sizes.items() if not amounts["files"])
+        empty = sorted(item for item, amounts in sizes.items() if not amounts["files"] + amounts["logs"])
         optional = {
             "sizes": sizes,
             "empty": empty,
@@ -92,13 +92,17 @@ class DataSurvey:
         return summary | {key: value for key, value in optional.items() if value}
 
     def _add(self, writer: BackupWriter, directory: AppDirectory) -> tuple[dict[str, int], list[str]]:
-        """Save a directory. Return its files and their bytes without logs, and the warnings of tar."""
-        amounts = {"files": 0, "bytes": 0}
+        """Save a directory. Return its `sizes` for the summary, and the warnings of tar."""
+        amounts = {"files": 0, "bytes": 0, "logs": 0}
         warnings: list[str] = []
 
         def count(member: tarfile.TarInfo) -> None:
-            amounts["files"] += not member.isdir()
-            if not is_log(member.name):
+            if member.isdir():
+                return
+            if is_log(member.name):
+                amounts["logs"] += 1
+            else:
+                amounts["files"] += 1
                 amounts["bytes"] += member.size
 
         writer.add(

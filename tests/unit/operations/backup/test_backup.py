@@ -202,7 +202,7 @@ def test_a_store_that_is_gone_raises_the_alarm_after_the_backup(cluster: dict[st
     back_up()
     Path("backups").rename("unmounted")
     Path("backups").mkdir()
-    back_up(directory="elsewhere", mode="plan")
+    Store.create(Path("backups"))  # as a run that was interrupted leaves it
     with pytest.raises(BackupError, match="the earlier backups are gone") as raised:
         back_up()
     assert "is its disk mounted?" in raised.value.hint

@@ -209,9 +209,15 @@ def test_nothing_is_written_through_a_link(part: ConfigurationPart, etc: Path, t
 
 
 @pytest.fixture
-def checkout(etc: Path) -> Path:
-    """A file and a directory are links into a checkout. In that directory, one file is a link again."""
+def checkout(etc: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A file and a directory are links into a checkout. In that directory, one file is a link again.
+
+    pytest's own directories are private, so they do not count.
+    """
     checkout = etc / "checkout"
+    monkeypatch.setattr(
+        links, "_hides_its_files", lambda directory: directory.path == str(checkout) and not directory.mode & 1
+    )
     checkout.mkdir()
     for name in (CERTIFICATE, "mesos-master/quorum", "mesos-master"):
         (etc / name).rename(checkout / Path(name).name)
@@ -250,6 +256,37 @@ def test_a_link_that_has_changed_is_not_written_through(
     assert not plan.steps
 
 
+def test_a_link_that_leads_elsewhere_through_another_is_not_written_through(
+    part: ConfigurationPart, etc: Path, tmp_path: Path
+):
+    for release in ("v1", "v2"):
+        (etc / release).mkdir()
+        (etc / release / "flag").write_text(release)
+    (etc / "current").symlink_to("v1")
+    (etc / "docker/flag").symlink_to(etc / "current/flag")
+    backup = saved(part, tmp_path / "store")
+    (etc / "current").unlink()
+    (etc / "current").symlink_to("v2")
+    assert not part.plan(backup).steps
+
+
+def test_a_target_within_another_is_saved_once(part: ConfigurationPart, etc: Path, checkout: Path, tmp_path: Path):
+    (checkout / "mesos-master/v2").mkdir()
+    (checkout / "mesos-master/v2/ip").symlink_to("../ip")
+    (checkout / "mesos-master/conf").symlink_to("v2")
+    assert part.compare(saved(part, tmp_path / "store")) == ()
+
+
+def test_a_target_in_a_private_directory_stays_private(part: ConfigurationPart, checkout: Path, tmp_path: Path):
+    checkout.chmod(0o700)
+    backup = saved(part, tmp_path / "store")
+    (checkout / "ca.crt").unlink()
+    assert [difference.diff.splitlines()[0] for difference in part.compare(backup)] == ["(secret content)"]
+    shutil.rmtree(checkout)
+    plan = part.plan(backup)
+    assert (plan.steps, "in a private directory" in plan.differences[0].obstacle) == ({}, True)
+
+
 def test_what_the_configuration_refers_to_is_saved_or_named(
     part: ConfigurationPart, etc: Path, fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -258,7 +295,14 @@ def test_what_the_configuration_refers_to_is_saved_or_named(
     (etc / "large").write_bytes(b"x" * 200_000)
     for name in ("trust.jks", "in-a-comment", "master.log"):
         (tmp_path / name).touch()
-    for name, target in {"a": "large", "b": "nothing", "c": ".", "d": "mesos-master/ip", "e": "/dev/null"}.items():
+    for name, target in {
+        "a": "large",
+        "b": "nothing",
+        "c": ".",
+        "d": "mesos-master/ip",
+        "f": "/var/log",
+        "e": "/dev/null",
+    }.items():
         (etc / "docker" / name).symlink_to(etc / target)
     (etc / "mesos-master/files").write_text(
         f"file://{tmp_path}/trust.jks,{tmp_path}/missing\n# {tmp_path}/in-a-comment\n{tmp_path}/master.log"
@@ -268,7 +312,8 @@ def test_what_the_configuration_refers_to_is_saved_or_named(
         f"on node1: {tmp_path}/trust.jks, which the configuration names",
         "on node1: the target of the link /docker/a: /large, which has more than 100.0 kB",
         "on node1: the target of the link /docker/b: /nothing, which does not exist",
-        "on node1: the target of the link /docker/c: , which contains the configuration itself",
+        "on node1: the target of the link /docker/c: , which contains the configuration itself, or data",
+        "on node1: the target of the link /docker/f: /var/log, which holds logs or data",
     ]
 
 

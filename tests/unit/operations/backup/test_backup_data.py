@@ -95,9 +95,24 @@ def test_a_disk_that_is_not_mounted_is_a_loss(part: DataPart, backup: Backup, di
     assert find_losses(part, backup) == ["from 2.6 MB to 3 Bytes"]
 
 
+@pytest.mark.parametrize("name", ["00000003.log", "journal.log"])
+def test_data_that_is_named_like_a_log_is_missed_too(
+    part: DataPart, directory: Path, tmp_path: Path, name: str
+) -> None:
+    (directory / name).write_bytes(os.urandom(8 << 20))
+    earlier = saved(part, tmp_path / "store")
+    (directory / name).unlink()
+    assert len(find_losses(part, earlier)) == 1
+
+
 def test_rotated_logs_are_no_loss(part: DataPart, directory: Path, tmp_path: Path) -> None:
     (directory / "access.log").write_bytes(os.urandom(4 << 20))
+    old = [directory / f"access.log.{day}.gz" for day in range(30)]
+    for path in old:
+        path.touch()
     earlier = saved(part, tmp_path / "store")
+    for path in old:
+        path.unlink()
     (directory / "access.log").write_text("")
     (directory / "access.log.1.gz").write_text("small")
     assert find_losses(part, earlier) == []

@@ -247,12 +247,20 @@ def test_the_last_copy_from_before_a_shrink_is_reported_and_kept_until_the_loss_
 
 
 @pytest.mark.usefixtures("with_mysql")
-@pytest.mark.parametrize("counts", [(9000, 5000), (90, 1), (9000, 20, 8000)], ids=["less", "small", "back again"])
+@pytest.mark.parametrize("counts", [(9000, 5000), (90, 1)], ids=["less", "small"])
 def test_ordinary_changes_of_size_are_no_loss(store: Store, counts: tuple[int, ...]) -> None:
     *_, last = with_rows(store, *counts)
     assert "the last backup has lost content" not in checked(store, "database")
     command("prune", store, "--keep-last", 1, "--yes")
     assert [backup.id for backup in store.readable("test")] == [last.id]
+
+
+@pytest.mark.usefixtures("with_mysql")
+def test_a_table_that_fills_again_ends_the_warning_but_not_the_protection(store: Store) -> None:
+    good, _, last = with_rows(store, 9000, 20, 8000)
+    assert "the last backup has lost content" not in checked(store, "database")
+    command("prune", store, "--keep-last", 1, "--yes")
+    assert [backup.id for backup in store.readable("test")] == [good.id, last.id]
 
 
 def test_a_machine_whose_clock_is_before_all_backups_finds_the_last(store: Store) -> None:
