@@ -74,8 +74,10 @@ def root_is_confined(request: pytest.FixtureRequest, tmp_path_factory: pytest.Te
     marks = {mark.name for item in request.session.items for mark in item.iter_markers()}
     if os.getuid() == 0 and marks.isdisjoint({"integration", "long", "lock"}):
         os.environ["HOME"] = str(tmp_path_factory.mktemp("home"))
-        # Python and pytest keep their caches in the checkout.
-        confine_writes(tempfile.gettempdir(), tmp_path_factory.getbasetemp(), request.config.rootpath, "/dev")
+        # Python and pytest keep their caches in the checkout. A backup's scripts put large files into /var/tmp.
+        confine_writes(
+            tempfile.gettempdir(), "/var/tmp", tmp_path_factory.getbasetemp(), request.config.rootpath, "/dev"
+        )
 
 
 def pytest_collection_finish() -> None:

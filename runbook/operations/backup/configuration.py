@@ -7,7 +7,7 @@ is not encrypted.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
@@ -144,13 +144,18 @@ class ConfigurationPart(RestorablePart):
         return f"{plural(sum(counts), 'path')} on {_described(len(counts), lacks)}"
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        return self._save(writer, self._selected())
+        previous = writer.previous(self.name)
+        return self._save(writer, self._selected(), {*previous.holds, *previous.lacks} if previous else ())
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
         assert isinstance(plan, ConfigurationPlan)
         return self._save(writer, list(self.hosts.only(*plan.steps)))
 
-    def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
+    def _save(
+        self, writer: BackupWriter, hosts: Sequence[HostParameters], expected: Collection[str] = ()
+    ) -> dict[str, Any]:
+        """Save these hosts. The target of a link is lacking if it is gone, and among the `expected` items."""
+        targets: list[str] = []
         unknown: list[str] = []
         containers: dict[str, str] = {}
         unread: dict[str, str] = {}
@@ -160,6 +165,12 @@ class ConfigurationPart(RestorablePart):
             files = start_files(self.hosts, host)
             archive = self._read(host, files.paths)
             writer.add(_entry(host), archive.chunks, links=archive.links.saved, private=sorted(archive.links.private))
+            for link, target in archive.links.targets.items():
+                item = f"target {host.name}:{target}"
+                if link in archive.links.saved:
+                    targets.append(item)
+                elif item in expected:
+                    unread[item] = f"it is gone; restore it from an earlier backup, or remove the link {link}"
             for text in self._find_unsaved(host, archive):
                 unsaved.setdefault(text, []).append(host.name)
             if files.containers:
@@ -178,7 +189,8 @@ class ConfigurationPart(RestorablePart):
         if unknown:
             text += f"; could not determine the start files of {first(sorted(unknown), 5)}"
         lacks |= unread
-        summary = {"text": text, "hosts": names, "holds": sorted({*map(_item, names), *containers} - lacks.keys())}
+        holds = {*map(_item, names), *containers, *targets} - lacks.keys()
+        summary = {"text": text, "hosts": names, "holds": sorted(holds)}
         return {**summary, "lacks": lacks} if lacks else summary
 
     def _find_unsaved(self, host: HostParameters, archive: _HostArchive) -> Iterator[str]:
@@ -278,6 +290,8 @@ class ConfigurationPart(RestorablePart):
                     steps.setdefault(parent, Directory(parent))
                 steps[str(place)] = _step(place, wanted, is_secret)
                 differences.append(_difference(host, path, place, wanted, present, is_secret))
+        for link in sorted(now.links.targets.keys() & now.links.unsaved.keys() - links.keys()):
+            notes.append(Note.warning(f"the target of {link} is missing, in this backup too; try an earlier one"))
         if _containers_entry(host) in backup.manifest.entries:
             notes.append("containers of daemons are left alone; `runbook backup extract` writes their definitions")
         if kept := _added_files(saved, current, known):

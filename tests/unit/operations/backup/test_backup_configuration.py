@@ -235,6 +235,16 @@ def test_the_targets_of_links_come_back(part: ConfigurationPart, etc: Path, chec
     assert (etc / CERTIFICATE).is_symlink()
 
 
+def test_a_backup_after_the_loss_of_a_target_is_not_whole(part: ConfigurationPart, checkout: Path, tmp_path: Path):
+    good = saved(part, tmp_path / "store")
+    (checkout / "ca.crt").unlink()
+    for _ in range(2):
+        later = saved(part, tmp_path / "store")
+        assert list(later.manifest.health("configuration").lacks) == [f"target node1:{checkout}/ca.crt"]
+    assert Store.open(tmp_path / "store").find(parts=["configuration"]).id == good.id
+    assert any("try an earlier one" in note for note in part.plan(later).notes)
+
+
 def test_a_lost_link_comes_back_as_what_it_led_to(part: ConfigurationPart, etc: Path, checkout: Path, tmp_path: Path):
     backup = saved(part, tmp_path / "store")
     (etc / "mesos-master").unlink()

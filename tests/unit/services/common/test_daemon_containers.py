@@ -385,6 +385,7 @@ def test_a_backup_without_the_settings_of_a_container_is_not_whole(
         ConfigurationPart, "_read", lambda *_: SimpleNamespace(chunks=(), files={}, links=LinkTargets())
     )
     writer = SimpleNamespace(add=lambda *_, **facts: None, add_json=lambda *_: None, uncovered=[])
+    writer.previous = lambda part: None
     summary = ConfigurationPart(on(host), BackupSelection()).save(writer)
     health = PartHealth(holds=frozenset(summary["holds"]), lacks=summary.get("lacks", {}))
     assert (health.is_whole, "containers of node1" in health.holds) == (not cause, not cause)
