@@ -173,9 +173,9 @@ def explain_failure(
     cause = next((cause for cause in REVEALED if cause in revealed), None) or _by_status(failure["state"], message)
     if cause is PULL_FAILS:
         output = message if _is_pull(message) else revealed[cause]
-        cause, reason = _explain_pull(output.rpartition("stderr = ")[2])  # without the command, which is long
-        evidence = f"{failure['state']}: pull of {values['image']}: {reason} ({failure['taskId']}){note}"
-        return cause.finding(failure["host"], evidence, involves=(), severity=None, **values)
+        output = output.rpartition("stderr = ")[2]  # without the command, which is long
+        evidence = f"{failure['state']}: pull of {values['image']}: {output} ({failure['taskId']}){note}"
+        return _find_pull_cause(output).finding(failure["host"], evidence, involves=(), severity=None, **values)
     printed = [line.strip() for line in stderr if line.strip() and not _OF_MESOS.match(line)]
     if cause in revealed and cause.pattern and not cause.pattern.search(message):
         evidence = f"{failure['state']}: {revealed[cause]}"
@@ -192,14 +192,14 @@ def _is_pull(message: str) -> bool:
     return any(logged([message], [PULL_FAILS]))
 
 
-def _explain_pull(output: str) -> tuple[KnownCause, str]:
-    """Return the cause of a failed pull with the hint for Docker's error, and the evidence."""
+def _find_pull_cause(output: str) -> KnownCause:
+    """Return the cause of a failed pull, with the hint for Docker's error."""
     known = docker_errors.find_known(output)
     if known is None:
-        return IMAGE_MISSING if docker_errors.NO_SUCH_IMAGE.search(output) else PULL_FAILS, output
+        return IMAGE_MISSING if docker_errors.NO_SUCH_IMAGE.search(output) else PULL_FAILS
     if known.id == "pull.credentials":  # a task does not use the login of chapter 7
-        return REGISTRY_REFUSES, output
-    return replace(PULL_FAILS, hint=known.hint), f"{known.cause}: {output}"
+        return REGISTRY_REFUSES
+    return replace(PULL_FAILS, hint=f"{known.cause}: {known.hint}")
 
 
 def _by_status(state: str, message: str) -> KnownCause:

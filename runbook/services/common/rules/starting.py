@@ -170,7 +170,8 @@ def _find_failed_requirement(daemon: HostDaemon) -> Finding | None:
     for unit in daemon.host.existing(map(Unit, names)):
         if unit.active == "failed":
             journal = daemon.host.need(JournalLines(("-b", "-n", "20", "-u", unit.id), 20))
-            errors = "; ".join((errors_among(journal.lines) or journal.lines)[-3:]) or "nothing"
+            lines = errors_among(journal.lines) or journal.lines
+            errors = "; ".join(lines[-4:]) or "nothing"  # systemd adds three lines to the cause
             evidence = f"{daemon.unit_name}.service requires {unit.id}, which has failed; its log ends with: {errors}"
             hint = f"repair what {unit.id} reports, then start {daemon.program}"
             command = f"systemctl status -l -- {shlex.quote(unit.id)}"

@@ -490,7 +490,6 @@ def test_a_rollback_is_offered_only_if_it_is_safe_and_with_its_harm(command: str
         (f"{PULL}Error: image web:1 not found", [], [], "image-missing", "pull of web:1: Error: image"),
         (f"{PULL}no basic auth credentials", [], [], "pull-denied", "credentials"),
         (f"{PULL}dial tcp: connection refused", [], [], "pull-fails", "refused"),
-        (f"{PULL}filesystem layer verification failed for digest", [], [], "pull-fails", "does not match its digest"),
         (
             "exited with status 125",
             ["Bind for 0.0.0.0:8401 failed: port is already allocated"],
@@ -526,6 +525,12 @@ def test_a_failure_is_explained_by_its_sandbox(
     (finding,) = model(three(), [failing(message)], queue(30), node2=host).found(app_rules.failing)
     assert (finding.subject, finding.id, finding.involves) == ("/hello", f"app.{cause}", ("node2",))
     assert evidence in finding.evidence
+
+
+def test_a_failed_pull_gets_the_hint_for_the_error_of_docker() -> None:
+    app = failing(f"{PULL}filesystem layer verification failed for digest sha256:3d64")
+    (finding,) = model(three(), [app], queue(30)).found(app_rules.failing)
+    assert finding.hint.startswith("a blob in the registry does not match its digest: remove the directory")
 
 
 def test_an_old_failure_explains_only_a_delayed_app() -> None:
