@@ -287,7 +287,8 @@ class ConfigurationPart(RestorablePart):
             else:
                 is_secret = is_private or any(_is_secret(name, wanted, present) for name in (path, origin))
                 if (parent := str(place.parent)) in now.links.missing_directories:
-                    steps.setdefault(parent, Directory(parent))
+                    owner, group = wanted.attributes["owner"], wanted.attributes["group"]
+                    steps.setdefault(parent, Directory(parent, owner=owner, group=group))
                 steps[str(place)] = _step(place, wanted, is_secret)
                 differences.append(_difference(host, path, place, wanted, present, is_secret))
         for link in sorted(now.links.targets.keys() & now.links.unsaved.keys() - links.keys()):
