@@ -228,7 +228,7 @@ class File(_FileStep):
         present = self.present(host)
         desired = _kept_attributes(host, self, present)
         change = self._change(host, present, desired)
-        return change and replace(change, attributes=desired)
+        return change and replace(change, attributes=desired, hides_content=self.secret)
 
     def _change(self, host: HostFacts, present: HostFile | None, desired: Mapping[str, str]) -> Change | None:
         if present is None:

@@ -28,6 +28,8 @@ class Change:
     diff: str = ""
     lacks_room: bool = field(default=False, repr=False, compare=False, kw_only=True)
     """In a plan: the new tasks do not fit on the slaves, so the plan does not offer its apply."""
+    hides_content: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    """The files that it writes are never shown, also not in the plan of their rollback."""
 
     # What the script needs.
     observed: str = ""

@@ -88,12 +88,14 @@ class KeptFile:
 
     drift: what the former file has that its running daemon had not loaded; None if no such daemon was known.
     is_costly: whether one of these settings can cost tasks, data or a quorum.
+    is_secret: whether its content is never shown.
     """
 
     path: str
     directory: str
     drift: tuple[str, ...] | None = None
     is_costly: bool = False
+    is_secret: bool = False
 
     @classmethod
     def of(cls, path: str, record: str, key: str) -> KeptFile:
@@ -212,14 +214,12 @@ class FormerFile(FactStep):
             return None
         if is_drift and before != proved:
             return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
-        if before == NO_FILE:
-            creator = f"record {self.of_record}" if self.of_record else "this run"
-            return Change(f"remove the file, which {creator} created")
         if self.of_record:
-            # A secret file has a copy only if its content has stayed, and must not be read.
-            has_same_content = before.split()[0] == after.split()[0]
-            diff = "" if has_same_content else self._read_diff(host, source)
+            is_private = after != NO_FILE and not int(after.split()[1], 8) & 0o004  # format 1 marks no secret
+            diff = "" if self.kept.is_secret or is_private else self._read_diff(host, source)
             return Change(f"undo the write of record {self.of_record}", diff)
+        if before == NO_FILE:
+            return Change("remove the file, which this run created")
         return Change("put the former file back")
 
     def _read_diff(self, host: HostFacts, source: str) -> str:

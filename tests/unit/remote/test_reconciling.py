@@ -20,7 +20,7 @@ STORED_KEYS = {
     UnprovedWrite: "files irreversible record has_copies settings",
     OpenRestart: "label former was_well irreversible keeps_former failed has_begun record loaded",
     FormerSetting: "former written record is_returning was_in_force",
-    KeptFile: "path directory drift is_costly",
+    KeptFile: "path directory drift is_costly is_secret",
     DaemonReading: "instance settings costly shared started details",
     ChangeEffect: "step touches added files is_broad is_planned has_ended is_complete",
     GateCost: "question consequences apps",

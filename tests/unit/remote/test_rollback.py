@@ -431,7 +431,7 @@ def test_a_plan_shows_the_rollback_of_a_write_that_named_no_daemon(shop: Shop) -
 def test_a_planned_rollback_does_not_show_a_secret_file(shop: Shop) -> None:
     shop.hosts.only("node1").apply(lambda host: [shop.file(host, "otter-over-sand", "etc/licence", secret=True)])
     (result,) = _plan(shop, "good")
-    assert (result.summary.startswith("remove the file"), result.diff) == (True, "")
+    assert (result.step.endswith("/licence"), result.diff) == (True, "")
 
 
 def test_a_reviewed_plan_that_lacks_a_rollback_refuses_it(shop: Shop) -> None:
