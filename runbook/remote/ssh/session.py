@@ -344,7 +344,7 @@ class SshSession:
                 return
             if prompt.asks_again:
                 self._kill_sudo(prompt.pid)
-                raise sudo.WrongPassword(f"it did not accept the password, and said: {prompt.output or 'nothing'}")
+                raise sudo.WrongPassword(f"it did not accept the password; its output: {prompt.output or 'nothing'}")
             _read_to_end(channel, TranscriptReader(new_marker()))  # a lost connection is no refusal
             if was_accepted and "incorrect password" not in prompt.output:  # another fault must not bar a rollback
                 return
