@@ -11,6 +11,7 @@ from runbook.remote.engine.former_files import KeptFile, WriteTrace
 from runbook.remote.engine.life_cycle import FormerSetting, HostUndo, OpenRestart, RestartStage, UnprovedWrite
 from runbook.remote.engine.reconciling import Observation, reconcile
 from runbook.remote.engine.restartable import DaemonReading
+from runbook.remote.engine.rollback import plan_way_back
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.limit import ChangeEffect
 
@@ -118,3 +119,8 @@ def test_a_process_whose_files_were_restored_still_needs_its_restart():
 def test_a_confirmed_revert_ends_the_entry():
     revert = replace(FIRST, settings={LABEL: {"size": FormerSetting("a", ("a",), "first", is_returning=True)}})
     assert HostUndo((revert,), replaced=SECOND.settings).with_in_force([revert]).replaced == {}
+
+
+def test_only_the_way_back_from_another_record_names_its_record():
+    steps = plan_way_back(HostUndo((FIRST, SECOND)), [FIRST, SECOND], [process(10)], "second")
+    assert [step.of_record for step in steps] == ["", "first"]
