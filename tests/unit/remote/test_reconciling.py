@@ -124,3 +124,16 @@ def test_a_confirmed_revert_ends_the_entry():
 def test_only_the_way_back_from_another_record_names_its_record():
     steps = plan_way_back(HostUndo((FIRST, SECOND)), [FIRST, SECOND], [process(10)], "second")
     assert [step.of_record for step in steps] == ["", "first"]
+
+
+def test_the_change_of_the_running_record_is_not_named_as_unfinished():
+    state = HostUndo((FIRST,), (WAITING,))
+    assert list(state.unfinished(apart_from="first")) == []
+    assert list(state.unfinished(apart_from="second")) == [state.describe(WAITING)]
+
+
+@pytest.mark.parametrize(("started", "is_open"), [(10, True), (0, False)])
+def test_only_a_running_container_is_kept_as_the_way_back(started, is_open):
+    restart = OpenRestart(LABEL, process(started), keeps_former=True, record="first")
+    state = HostUndo().with_begun(restart, Change("recreate", keeps_former=True))
+    assert state.restarts == ((restart,) if is_open else ())

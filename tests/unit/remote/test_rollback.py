@@ -428,6 +428,13 @@ def test_a_plan_shows_the_rollback_of_a_write_that_named_no_daemon(shop: Shop) -
     assert (result.host, "+good" in result.diff) == ("node1", True)
 
 
+def test_a_plan_shows_no_former_daemon_for_a_start_without_a_way_back(shop: Shop) -> None:
+    os.kill(shop.pid("node1"), signal.SIGKILL)
+    until(lambda: not shop.running("node1"), seconds=30)
+    shop.hosts.only("node1").apply(lambda host: [shop.file(host, "exits")])
+    assert [result.step for result in _plan(shop, "exits")] == [f"rollback of {shop.path('node1')}"]
+
+
 def test_a_planned_rollback_does_not_show_a_secret_file(shop: Shop) -> None:
     shop.hosts.only("node1").apply(lambda host: [shop.file(host, "otter-over-sand", "etc/licence", secret=True)])
     (result,) = _plan(shop, "good")
