@@ -144,7 +144,8 @@ class HistoryJudge:
         - A daemon that has restarted successfully keeps the new settings. A hung one need not return.
         - The reset of a slave is not rolled back.
         - A daemon that runs, and did not pass its check before the restart either, is not rolled back.
-        - A resumed apply may return to what ran when an earlier attempt began, if that attempt ended it.
+        - A resumed apply may return to what ran when an earlier attempt began, if that attempt ended it. If someone
+          has restarted the daemon since, it may do so only while the daemon does not pass its check.
         """
         former, process = before.process, after.process
         changes = self._list_changes(run, name)
@@ -155,7 +156,7 @@ class HistoryJudge:
         if not is_rolled_back and not (process.stuck and before.passes):
             return
         formers = [former]
-        if self._starters.get(former.pid) is run.record:
+        if self._starters.get(former.pid) is run.record or not before.passes:
             formers = [state.process for state in self._list_beginnings(run, name) if state.process]
         for setting in self._settings:
             value = setting.read(process.files)

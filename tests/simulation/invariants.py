@@ -65,6 +65,7 @@ class Judge:
     changes: list[tuple[str, str]] = field(default_factory=list)
     answered: bool = False
     """Whether a person has just approved a gate."""
+    reviewed_files: dict[str, dict[str, str]] = field(default_factory=dict)
     planned_files: dict[str, dict[str, str]] = field(default_factory=dict)
     """Under a reviewed plan, the files of each host as that plan saw them, or as its apply has left them."""
 
@@ -131,11 +132,14 @@ class Judge:
         return next((step for entry in announced for step in entry["steps"] if step == what or " /" in what), None)
 
     def _judge_files(self, action: str, host: str, before: dict[str, str]) -> None:
-        """The apply of a plan replaces a file that was edited since only after a gate that named it."""
+        """The apply of a plan replaces a file that was edited since only after a gate that named it.
+
+        An edit that brings back what the plan saw is no exception: the reviewed diff replaces just that.
+        """
         after, planned = self.cluster.hosts[host].files, self.planned_files[host]
         for path in sorted(before.keys() | after.keys()):
             if before.get(path) != after.get(path):
-                is_allowed = before.get(path) == planned.get(path)
+                is_allowed = before.get(path) in (planned.get(path), self.reviewed_files[host].get(path))
                 is_allowed = is_allowed or self._was_approved(host, path, gates={"unplanned-change"})
                 require(is_allowed, "plan", f"{action} overwrites an edit of {path} that was made after the plan")
                 planned.pop(path, None)

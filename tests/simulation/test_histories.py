@@ -9,7 +9,7 @@ import pytest
 
 from . import search
 from .histories import APPLIES, RUNS, History
-from .model import EXITS, HANGS, SLAVE, ZOOKEEPER
+from .model import EXITS, HANGS, MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, HandEdit, Incident, Move, Setup
 from .parameters import Parameters
 from .settings import SETTINGS
@@ -122,3 +122,16 @@ def test_a_resumed_apply_takes_back_its_write_for_a_process_of_unknown_health() 
     )
     assert history.runs[-1].error is not None
     assert _read_files(history, "syncLimit") == ["6", "5", "5"]
+
+
+def test_a_resumed_apply_rolls_back_its_restart_after_a_reboot_if_the_daemon_fails_its_check() -> None:
+    history = _play(
+        "2",
+        Edit("cluster", "c6"),
+        Command(crash_after=6),
+        Incident("reboot", "node1"),
+        Incident("timeout", "node1", MASTER),
+        Command(again="resume"),
+    )
+    assert history.runs[-1].error is not None
+    assert _read_files(history, "cluster")[0] == "a"
