@@ -1,4 +1,14 @@
-"""Services: systemd units, and daemons with start scripts of their own."""
+"""Steps that start, stop and restart services: `Service` for a systemd unit, `CommandService` for start scripts.
+
+    Service("nginx", restart_if_newer=("/etc/nginx/nginx.conf",))
+
+The paths in `restart_if_newer` are *watched*: a running service is restarted if one of them changed after its start, or
+is *pending*, which means that an earlier step of this run will change it.
+
+The engine calls `compare_on` for the differences, `change` for the actions that remove them, and `script` for the sh
+text. It runs that text itself: no method here changes a host. If a restart fails, the engine restores the files and
+calls `plan_rollback`. A *gate* is an approval that a change needs; a *guard* returns its preconditions.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +59,7 @@ _WITHOUT_PROCESS = (".timer", ".socket", ".path", ".target", ".mount", ".automou
 
 
 def file_times(paths: Sequence[str]) -> list[AnyFact]:
-    """Return the facts that `newer` needs."""
+    """Return the facts that `newer` reads: the host's clock and the status of each path. Empty without paths."""
     if not paths:
         return []
     return [Clock(), *map(PathStatus, paths)]
@@ -58,10 +68,11 @@ def file_times(paths: Sequence[str]) -> list[AnyFact]:
 def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], paths: Sequence[str]) -> list[str]:
     """Return the files of `paths` that will change (`pending`), or have changed since the service `name` started.
 
-    `started` is in seconds since 1970, by the host's clock. Raises StepFailed if a modification time is in the future:
-    the file would seem newer than the service even after a restart.
+    A modification time that the parameters accept (`as_found`) does not count. `started` is in seconds since 1970, by
+    the host's clock. Raises StepFailed if a modification time is in the future: the file would seem newer than the
+    service even after a restart.
     """
-    newer = [path for path in paths if path in pending]
+    changed = [path for path in paths if path in pending]
     for file in host.existing(map(PathStatus, paths)):
         ahead = file.modified - host.need(Clock()).booted - file.seen
         if ahead > 1:
@@ -69,11 +80,11 @@ def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], p
                 f"{file.path} is dated {ahead:.0f} s in the future: cannot tell if {name} has loaded it",
                 f"set the host's clock, then `touch {quote(file.path)}`",
             )
-        if file.modified > started and file.kind != "link" and file.path not in newer:
+        if file.modified > started and file.kind != "link" and file.path not in changed:
             moment = datetime.fromtimestamp(file.modified, UTC)
             if not host.as_found.accepts(f"time of {file.path}", f"{moment:%Y-%m-%d %H:%M:%S.%f} UTC"):
-                newer.append(file.path)
-    return newer
+                changed.append(file.path)
+    return changed
 
 
 def started_at(host: HostFacts, process: HostProcess) -> float:
@@ -89,7 +100,8 @@ def started_at(host: HostFacts, process: HostProcess) -> float:
     return latest
 
 
-def _outdated(files: Sequence[str]) -> tuple[str, str]:
+def _describe_outdated(files: Sequence[str]) -> tuple[str, str]:
+    """Return the current and the desired value that a diff shows for a process that is older than these files."""
     return f"older than {', '.join(files)}", "current"
 
 
@@ -113,13 +125,17 @@ def pending_paths(change: Change) -> frozenset[str]:
 
 
 @dataclass(frozen=True)
-class _Guarded(FactStateStep, DaemonStep, Restartable):
-    """A service whose changes have the preconditions of `guard`."""
+class _ServiceBase(FactStateStep, DaemonStep, Restartable):
+    """What `Service` and `CommandService` share: preconditions from `guard`, and drift judged by file times."""
 
     guard: Guard | None = field(default=None, kw_only=True, compare=False, repr=False)
     irreversible: str = field(default="", kw_only=True, repr=False)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change for what `compare_on` finds, marked as `irreversible` if the step is; None if all agrees.
+
+        With a guard, the change also carries the `pending` paths.
+        """
         change = super().plan_on(host, pending)
         if change is None:
             return None
@@ -133,10 +149,12 @@ class _Guarded(FactStateStep, DaemonStep, Restartable):
         return self.guard(host, change) if self.guard else ()
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:
+        """Return the files that a restart would read; none if the service does not run."""
         daemon = self.read_daemon(host)
         return daemon.settings if daemon.instance else ()
 
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
+        """Describe the file `path` as drift if it was modified after the process started; otherwise return nothing."""
         started = self.read_daemon(host).started
         if not started or not newer(self.label, host, started, frozenset(), [path]):
             return {}
@@ -148,7 +166,7 @@ class _Guarded(FactStateStep, DaemonStep, Restartable):
 
 
 @dataclass(frozen=True)
-class Service(_Guarded):
+class Service(_ServiceBase):
     """A systemd unit: running or not, enabled or not, restarted if a watched file changed after it started.
 
     enabled: None leaves enablement as it is.
@@ -188,15 +206,17 @@ class Service(_Guarded):
 
     @property
     def _unit(self) -> str:
+        """The full name of the unit, such as `docker.service`."""
         return self.name if "." in self.name else f"{self.name}.service"
 
     @property
-    def _files(self) -> list[str]:
+    def _unit_paths(self) -> list[str]:
+        """The paths at which systemd looks for the file of the unit."""
         return [f"{directory}/{self._unit}" for directory in self._DIRECTORIES]
 
     @property
     def reads(self) -> frozenset[str]:
-        return frozenset(self._files)
+        return frozenset(self._unit_paths)
 
     @property
     def activates(self) -> frozenset[str]:
@@ -216,14 +236,19 @@ class Service(_Guarded):
         return host.value(Process(pid)) if pid else None
 
     def started_on(self, host: HostFacts) -> float | None:
-        """Return `started_at` of the main process; None if there is none."""
+        """Return when the main process started, in seconds since 1970; None if there is none."""
         process = self.process_on(host)
         return started_at(host, process) if process else None
 
     def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+        """Return the roles of the cluster whose daemon this unit runs; none if the step brings its own guards."""
         return () if self.has_guards else roles_of_unit(host, self.name)
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return the current and the desired value of what differs: `enabled`, `state`, and reasons for a restart.
+
+        Raises StepFailed if the unit is missing or unusable, unless it is only meant to be stopped and not enabled.
+        """
         unit = self.unit_on(host)
         differences = {}
         if unit is NO_UNIT:  # without systemd, that does not mean that the service is stopped
@@ -238,18 +263,23 @@ class Service(_Guarded):
             differences["state"] = (f"{unit.active} ({unit.sub})", "active" if self.running else "inactive")
         elif running:
             if reasons := self._stale(host, pending):
-                differences["configuration"] = _outdated(reasons)
+                differences["configuration"] = _describe_outdated(reasons)
             differences |= self._runs_differently(host)
         return differences
 
     def _require_usable(self, host: HostFacts, unit: UnitState) -> None:
+        """Raise StepFailed if the unit cannot be loaded, as when it is masked, or if it has no file."""
         if unit.load not in ("loaded", "not-found"):
             raise StepFailed(f"the unit of {self.name} is {unit.load}", f"see `systemctl status {self.name}`")
         # Old versions of systemd show a new unit only after a daemon-reload, which a reading must not do.
-        if unit.load == "not-found" and not host.existing(map(PathStatus, self._files)):
+        if unit.load == "not-found" and not host.existing(map(PathStatus, self._unit_paths)):
             raise StepFailed(f"systemd has no service {self.name}", "install the package that contains it")
 
     def _compare_enablement(self, host: HostFacts, unit: UnitState) -> dict[str, tuple[str, str]]:
+        """Return the difference `enabled` if the unit's start at boot is not as desired, and not accepted `as_found`.
+
+        Raises StepFailed if the unit is to be enabled, and is of a kind that cannot be.
+        """
         if self.enabled is None:
             return {}
         enablement = unit.enablement
@@ -269,7 +299,11 @@ class Service(_Guarded):
         return {"enabled": (enablement or "no", desired)}
 
     def change(self, differences: Differences) -> Change:
-        actions = [*self._enablement_actions(differences), *self._process_actions(differences)]
+        """Return the change with the `systemctl` actions that remove these differences.
+
+        It has the step's gate if it ends a process. A start has it only with `gates_start`.
+        """
+        actions = [*self._choose_enablement_actions(differences), *self._choose_process_actions(differences)]
         is_start = self.running and "state" in differences
         after_crash = is_start and "restart" in actions
         summary = ", ".join(actions)
@@ -283,7 +317,8 @@ class Service(_Guarded):
             return replace(change, gate=self.gate, consequence=self.consequence)
         return change
 
-    def _enablement_actions(self, differences: Differences) -> list[str]:
+    def _choose_enablement_actions(self, differences: Differences) -> list[str]:
+        """Return the `systemctl` actions that enable or disable the unit; none if that does not differ."""
         if "enabled" not in differences:
             return []
         current, _ = differences["enabled"]
@@ -292,7 +327,8 @@ class Service(_Guarded):
             return ["disable --runtime", action]
         return [action]
 
-    def _process_actions(self, differences: Differences) -> list[str]:
+    def _choose_process_actions(self, differences: Differences) -> list[str]:
+        """Return the `systemctl` action for the process: `start`, `stop` or `restart`; none if it is as desired."""
         if differences.keys() <= {"enabled"}:
             return []
         if "state" not in differences:  # it runs, but not as configured
@@ -304,15 +340,32 @@ class Service(_Guarded):
             return ["restart"]
         return ["start"]  # it does nothing if someone has started the service meanwhile
 
-    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
-        """Return how the process runs and how it would run after a restart, if they differ.
+    def _compare_process(self, host: HostFacts) -> dict[str, tuple[str, str]]:
+        """Return the running and the configured value of each further property for which the service restarts.
 
-        For subclasses that compare the process with its configuration.
+        There are none by default. Subclasses that compare the process with its configuration override this.
         """
         return {}
 
+    def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        """Return what the running process has not loaded, and restarts for: by default, the newer watched files.
+
+        Subclasses add or remove entries, such as a package. The diff lists them after "older than".
+        """
+        return self._find_newer_files(host, pending)
+
+    # `compare_on` calls the two hooks above by their released names, so that an override of either name is reached.
+
+    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
+        """Return the result of `_compare_process`."""
+        return self._compare_process(host)
+
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
-        """Return the files that changed, or will change, after the service started."""
+        """Return the result of `_find_unloaded_updates`."""
+        return self._find_unloaded_updates(host, pending)
+
+    def _find_newer_files(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        """Return the watched files that changed, or will change, after the service started. Raises as `newer` does."""
         if not self.restart_if_newer:
             return []
         unit = self.unit_on(host)
@@ -323,7 +376,7 @@ class Service(_Guarded):
         if unit.needs_reload:
             # systemd may have restarted the service by itself (Restart=) after its unit file changed, but with the old
             # version of the unit that it still had in memory.
-            units = (*self._files, *(f"{file}.d" for file in self._files))
+            units = (*self._unit_paths, *(f"{file}.d" for file in self._unit_paths))
             changed += [path for path in self.restart_if_newer if path.startswith(units) and path not in changed]
         return changed
 
@@ -332,27 +385,32 @@ class Service(_Guarded):
         return self.running
 
     @property
-    def _request(self) -> GateRequest:
+    def _gate_request(self) -> GateRequest:
         return GateRequest(self.gate or "", self.consequence)
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
+        """Return what a rollback needs to know: the running instance, its files, and what the gate asks now."""
         unit = self.unit_on(host)
         instance = f"{unit.main_pid} since {unit.active_since}" if unit.active in ("active", "reloading") else ""
-        settings = (*self.restart_if_newer, *self._files, *(f"{file}.d" for file in self._files))
+        settings = (*self.restart_if_newer, *self._unit_paths, *(f"{file}.d" for file in self._unit_paths))
         started = self.started_on(host) or 0.0
-        return DaemonReading(instance, settings, started=started, details={"approved": self._request.plan})
+        return DaemonReading(instance, settings, started=started, details={"approved": self._gate_request.plan})
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
-        """The gate is asked again only if the consequence is no longer the one that was approved."""
+        """Return the change that starts the service again after its files were restored.
+
+        It has the gate only if the consequence is no longer the one that was approved for the failed restart.
+        """
         runs = bool(self.read_daemon(host).instance)
         change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
         needs_gate = runs or self.gates_start
-        is_approved = self._request.plan == former.details.get("approved")
+        is_approved = self._gate_request.plan == former.details.get("approved")
         if self.gate and needs_gate and not is_approved:
             return change.with_gate(self.gate, self.consequence).listing(*self.listings)
         return change
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
+        """Return the messages in systemd's journal since shortly before the latest start of the service."""
         started = int(self.unit_on(host).properties.get("ExecMainStartTimestampMonotonic") or 0) / 1e6
         # What a start script passes to `logger` is not always listed under its unit.
         output = f"_SYSTEMD_UNIT={self._unit}", "+", f"SYSLOG_IDENTIFIER={self.name}"
@@ -360,6 +418,7 @@ class Service(_Guarded):
         return journal.messages_since(started - STEADY)  # systemd may have begun the next attempt
 
     def script(self, change: Change) -> str:
+        """Return the sh text that reloads systemd and runs the actions. It fails unless a started service stays up."""
         name = quote(self.name)
         status = f"systemctl --no-pager --full -n 20 status {name} >&2"
         lines = ["systemctl daemon-reload || exit 1"]
@@ -458,7 +517,7 @@ steady pid_of || failed "ended as soon as it had started: read its log"
 
 
 @dataclass(frozen=True)
-class CommandService(_Guarded):
+class CommandService(_ServiceBase):
     """A service with start and stop commands instead of a unit, such as ZooKeeper's zkServer.sh (document 1.2).
 
     The service counts as running if the process in `pid_file` exists and has `process` in its command line: the number
@@ -510,12 +569,15 @@ class CommandService(_Guarded):
     def process_on(self, host: HostFacts) -> ProcessDetails | None:
         """Return the daemon's process, as `pid_of` finds it; None if there is none. Raises FactUnknown."""
         pid = (text_of(host, self.pid_file) or "").rstrip("\n")
-        process = host.value(Process(int(pid))) if re.fullmatch("[0-9]+", pid) else None
+        if not re.fullmatch("[0-9]+", pid):
+            return None
+        process = host.value(Process(int(pid)))
         if process is None or process.in_container or self.process not in process.command:
             return None
         return process
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return the current and the desired `state` if they differ. Otherwise compare a process's files and user."""
         process = self.process_on(host)
         if process is None:
             return {"state": ("not running", "running")} if self.running else {}
@@ -525,12 +587,13 @@ class CommandService(_Guarded):
         if self.restart_if_newer:
             started = started_at(host, process)
             if changed := newer(self.name, host, started, pending, self.restart_if_newer):
-                differences["configuration"] = _outdated(changed)
+                differences["configuration"] = _describe_outdated(changed)
         if self.user:
             differences["user"] = (process.user, self.user)
         return differences
 
     def change(self, differences: Differences) -> Change:
+        """Return a start or a stop if the state differs, and otherwise a restart."""
         if "state" not in differences:
             return Change("restart", before_after(differences), actions=("stop", "start"))
         action = "start" if self.running else "stop"
@@ -541,6 +604,7 @@ class CommandService(_Guarded):
         return self.running
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
+        """Return what a rollback needs to know: the running instance, if any, its watched files and its user."""
         process = self.process_on(host)
         if process is None:
             return DaemonReading("", self.restart_if_newer)
@@ -549,6 +613,7 @@ class CommandService(_Guarded):
         return DaemonReading(instance, self.restart_if_newer, started=started, details={"user": process.user})
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
+        """Return the start or restart that runs the daemon as the `former` one ran, such as under the same user."""
         # The script takes these variables from the process, which is no longer the former one.
         variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items()).encode()
         if self.read_daemon(host).instance:
@@ -556,6 +621,7 @@ class CommandService(_Guarded):
         return Change("start", content=variables, actions=("start",))
 
     def script(self, change: Change) -> str:
+        """Return the sh text that stops and starts the daemon as `change.actions` say, and waits for each result."""
         fields = {
             "name": quote(self.name),
             "main": MAIN,
@@ -575,13 +641,18 @@ class CommandService(_Guarded):
         )
 
     def _prepare(self, change: Change) -> str:
-        """Return the sh text that runs before the daemon is stopped. It fails if the user cannot be assumed."""
+        """Return the sh text that sets `$user` before a start or restart, and fails if it cannot act as that user.
+
+        It runs before the daemon is stopped. For a mere stop, it is empty.
+        """
         if not starts(change):
             return ""
-        choice = (change.content or b"").decode() if change.is_rollback else self._choose_user()
+        former_variables = change.content or b""  # see `plan_rollback`
+        choice = former_variables.decode() if change.is_rollback else self._choose_user()
         return f'{choice}(cd / && as_user "$user" true) || exit 1\n'
 
     def _choose_user(self) -> str:
+        """Return the sh line that sets `$user`: to `self.user`, or else the user of the process, or else the login."""
         return f"user={quote(self.user)}\n" if self.user else "user=$(running_user || id -un)\n"
 
     def _command(self, action: str) -> str:

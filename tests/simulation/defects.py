@@ -120,7 +120,7 @@ def _only_the_own_process(patch: pytest.MonkeyPatch) -> None:
 
 
 def _no_exclusion(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(writing, "_is_excluded", lambda desired, flags: False)
+    patch.setattr(writing, "_has_conflicting_flag", lambda desired, flags: False)
 
 
 def _no_limit(patch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,7 @@ from runbook.facts.files import text_of
 from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.containers import running_daemons
-from runbook.services.common.daemon.costs import ACTIVATE, DROP, Cost, cost_of, costed
+from runbook.services.common.daemon.costs import ACTIVATE, DROP, Cost, add_cost_gates, cost_of
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.loaded_file import SettingsFile
@@ -111,7 +111,7 @@ class DockerRestart:
         self._refuse_obstacles(given_up)
         change = with_reported_settings(self.settings, change)
         if "restart" in change.actions:
-            change = costed(change, settings_to_activate(self.host, self.declared or {}))
+            change = add_cost_gates(change, settings_to_activate(self.host, self.declared or {}))
         if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
             return change.with_gate(
                 ACTIVATE, f"the restart activates {describe_options(gained)}, which the runbook did not set"
@@ -242,7 +242,7 @@ def with_reported_settings(file: DaemonJson, change: Change) -> Change:
         note = f" {SETTINGS} also sets {', '.join(file.unreported)}: Docker does not report their current values\n"
         change = replace(change, diff=change.diff + note)
     refused = [name for name in file.foreign if cost_of("docker", name) is Cost.IDENTITY]
-    change = costed(change, file.in_use.only({*file.due, *refused}))
+    change = add_cost_gates(change, file.in_use.only({*file.due, *refused}))
     if not file.foreign:
         return change
     consequence = f"the restart activates {file} of {SETTINGS}, which the runbook did not write"

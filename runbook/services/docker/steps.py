@@ -186,7 +186,7 @@ class DockerService(DockerUnit):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *restart.QUERY.needed_facts, FileText(SETTINGS))
 
-    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
+    def _compare_process(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         """Compare the options of the process with those of its unit, and `docker info` with the declared settings.
 
         Options added only by a foreign drop-in do not cause a restart: `PackagedUnit` reports the drop-in. Nor

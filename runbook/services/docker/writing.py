@@ -19,7 +19,7 @@ from runbook.facts.files import DirectoryEntries
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.costs import costed
+from runbook.services.common.daemon.costs import add_cost_gates
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.docker.restart import QUERY, DockerRestart
 from runbook.services.docker.settings import DaemonJson, key_of
@@ -83,7 +83,7 @@ class DeclaredDockerSettings(JsonMembers):
         if untried := DaemonJson.of(host, dict.fromkeys(changed)).due:
             reason = f"Docker has never run with the former {', '.join(untried)} of {SETTINGS}"
             edit = replace(edit, irreversible=reason, is_secret=False)
-        return costed(edit, settings_to_write(current, desired, unreported))
+        return add_cost_gates(edit, settings_to_write(current, desired, unreported))
 
     def script(self, change: Change) -> str:
         note = f"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n" if change.content is not None else ""

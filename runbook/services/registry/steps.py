@@ -487,7 +487,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
             entry = self.registry  # reported without the scheme that the entry may have
         return _RELOAD.format(negation="!" if self.secure else "", entry=quote(f'"{entry}"'))
 
-    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+    def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         changing = [path for path in self.restart_if_newer if path in pending]
         if changing and not isinstance(host[DockerInfo()], Found):
             return changing
@@ -495,7 +495,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if self.unit_on(host).active != "activating":
             reported = host.need(DockerInfo()).insecure_registries
         if reported is None:
-            return super()._stale(host, pending) or self._differing_flags(host) or self._removed(host)
+            return super()._find_unloaded_updates(host, pending) or self._differing_flags(host) or self._removed(host)
         if changing or trusts(reported, self.registry) is not self.secure:
             return changing
         return [DROPIN if self.trust.flags else SETTINGS]

@@ -18,7 +18,7 @@ from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
-from runbook.services.common.daemon.costs import costed, listing_foreign
+from runbook.services.common.daemon.costs import add_cost_gates, listing_foreign
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
@@ -175,7 +175,7 @@ class ManagedMember(MemberService):
 
         reported = self.running_settings.differences if self.running_settings else {}
         refuse_moved_data(files.member, self.zoo_cfg, reported)
-        change = costed(change, settings_to_activate(files.member))
+        change = add_cost_gates(change, settings_to_activate(files.member))
         return self._compared(files, pending).guarded(change, [str(file) for file in changed if file.waits])
 
     def _compared(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:

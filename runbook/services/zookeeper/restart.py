@@ -19,7 +19,7 @@ from runbook.facts.system import ProgramPath
 from runbook.remote.engine.change import Change
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import MASK, mask_arguments
-from runbook.services.common.daemon.costs import activating, refuse_identity_changes
+from runbook.services.common.daemon.costs import add_foreign_gate, refuse_identity_changes
 from runbook.services.common.daemon.hiding import hidden
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery, NextStart
 from runbook.services.common.daemon.loaded_file import SettingsFile
@@ -127,7 +127,7 @@ class MemberRestart:
             note = f" kept from the process: {', '.join(self.inherited)}\n"
             restart = replace(restart, diff=restart.diff + note, content=self.exports.encode())
         waiting = [*edited, *(f"{setting} gets another value" for setting in self.changed)]
-        return activating(restart, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
+        return add_foreign_gate(restart, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
 
     @property
     def exports(self) -> str:

@@ -11,7 +11,7 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.remote.engine.change import Change
-from runbook.services.common.daemon.costs import costed
+from runbook.services.common.daemon.costs import add_cost_gates
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.common.machines import MachineReport
 from runbook.services.common.precautions import KEEP_QUORUM
@@ -279,7 +279,7 @@ class DeclaredKeys:
         self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
         if not has_run:
             return edit
-        return costed(edit, settings_to_write(member, config, changed))
+        return add_cost_gates(edit, settings_to_write(member, config, changed))
 
     def _refuse_unknown_keys(self) -> None:
         for key, value in self.values.items():

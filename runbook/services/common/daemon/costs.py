@@ -1,8 +1,17 @@
-"""What a change of each setting costs. Every restart of a daemon is judged by this table.
+"""The table of what changing each setting costs, and the functions that add the matching gates to a restart.
 
-A cost belongs to the setting that a restart activates, whoever wrote it. A setting is listed as a mere restart only if
-no value with which the daemon runs ends a task, leaves state behind, or stops a leader from working. What is not listed
-asks at the gate `change-setting`. The table does not predict whether a daemon starts.
+A *gate* is an approval that the operator must give before a change is made. Begin with `add_cost_gates`.
+
+| cost of a setting | a restart that changes it |
+| --- | --- |
+| `RESTART` | needs no gate |
+| `LEADER`, or not listed | needs the gate `change-setting` |
+| `TASKS` | needs the gate `interrupt-tasks` |
+| `IDENTITY` | is refused |
+
+The cost applies to every setting that a restart activates, whoever wrote it. A setting is listed as `RESTART` only if
+no value with which the daemon runs ends a task, leaves state behind, or stops a leader from working. The table does not
+predict whether a daemon starts.
 
 Sources: Mesos' `src/{master,slave,logging}/flags.cpp`, docs/configuration/ and docs/agent-recovery.md (0.28 to 1.11);
 Marathon's `--help` of 1.1.1, its `*Conf.scala` and docs/command-line-flags.md; ZooKeeper's `QuorumPeerConfig` and
@@ -59,19 +68,26 @@ class CostRow:
     unless: Callable[[str, str], bool] | None = None
 
 
-def _only_adds(before: str, after: str) -> bool:
+def _keeps_all_items(before: str, after: str) -> bool:
+    """Return whether the comma-separated list `after` has every item of `before`."""
     return set(before.split(",")) <= set(after.split(","))
 
 
 def _is_no_shorter(before: str, after: str) -> bool:
-    old, new = _seconds(before), _seconds(after)
+    """Return whether the duration `after` is at least as long as `before`; False if either cannot be parsed."""
+    old, new = _parse_seconds(before), _parse_seconds(after)
     return old is not None and new is not None and old <= new
 
 
-def _seconds(duration: str) -> float | None:
-    """Read a duration of Mesos, or one of Marathon or ZooKeeper, which is in milliseconds and has no unit."""
+def _parse_seconds(duration: str) -> float | None:
+    """Return a duration such as `5mins` in seconds; None if it is malformed.
+
+    A number without a unit is in milliseconds, as in Marathon and ZooKeeper.
+    """
     amount = re.fullmatch(rf"(\d+(?:\.\d+)?)({'|'.join(SECONDS)})?", duration)
-    return float(amount[1]) * SECONDS[amount[2] or "ms"] if amount else None
+    if amount is None:
+        return None
+    return float(amount[1]) * SECONDS[amount[2] or "ms"]
 
 
 _IN_LEADER = "it acts only in a leader, so a wrong value shows only after all standbys have it"
@@ -151,7 +167,7 @@ _SLAVE = (
         Cost.TASKS,
         "containerizers",
         "the slave does not recover the tasks of a containerizer that it no longer has",
-        unless=_only_adds,
+        unless=_keeps_all_items,
     ),
     CostRow(
         Cost.TASKS,
@@ -292,8 +308,11 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
 
 def row_of(role: DaemonRole, name: str) -> CostRow | None:
     """Return the row of a setting; None if the table does not have it."""
-    listed = _listed_name(role, name)
-    return next((row for row in COSTS[role] if any(fnmatchcase(listed, known) for known in row.names.split())), None)
+    listed = _normalize_name(role, name)
+    for row in COSTS[role]:
+        if any(fnmatchcase(listed, pattern) for pattern in row.names.split()):
+            return row
+    return None
 
 
 def cost_of(role: DaemonRole, name: str) -> Cost | None:
@@ -302,15 +321,16 @@ def cost_of(role: DaemonRole, name: str) -> Cost | None:
     return row.cost if row else None
 
 
-def costed(change: Change, settings: SettingStates) -> Change:
-    """Return a write or a start behind the gates that its changes of settings need.
+def add_cost_gates(change: Change, settings: SettingStates) -> Change:
+    """Return a copy of `change`, a write or a start, with the gate that each changed setting requires.
 
-    Raises StepFailed for `Cost.IDENTITY`. An uncertain setting gets a gate instead: nothing is refused on suspicion.
-    The caller leaves out a setting only if a guard of its own judges it, such as that of the masters' quorum.
+    Raises StepFailed for `Cost.IDENTITY`. A setting that only may change (`settings.uncertain`) gets a gate instead:
+    nothing is refused on suspicion. The caller leaves out a setting only if another guard judges it, such as that of
+    the masters' quorum.
     """
     change = with_costs(change, settings.role, settings.changes())
     for name, reason in sorted(settings.uncertain.items()):
-        change = _with_gate(change, row_of(settings.role, name), f"{name} may change, because {reason}")
+        change = _add_row_gate(change, row_of(settings.role, name), f"{name} may change, because {reason}")
     return change
 
 
@@ -321,38 +341,49 @@ def refuse_identity_changes(settings: SettingStates) -> None:
 
 
 def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChange]) -> Change:
-    """Return a restart behind the gates of these changes. Raises StepFailed for `Cost.IDENTITY`."""
+    """Return a copy of `restart` with the gate that each of `changes` requires. Raises StepFailed for `IDENTITY`."""
     for change in changes:
         _refuse_identity_change(role, change)
         row = row_of(role, change.name)
         if not _is_harmless(role, row, change):
-            restart = _with_gate(restart, row, str(change))
+            restart = _add_row_gate(restart, row, str(change))
     return restart
 
 
 def _refuse_identity_change(role: DaemonRole, change: SettingChange) -> None:
+    """Raise StepFailed if the setting is listed as `Cost.IDENTITY`, unless this change of it is harmless."""
     row = row_of(role, change.name)
     if row and row.cost is Cost.IDENTITY and not _is_harmless(role, row, change):
         origin = f" ({change.after.origin})" if change.after else ""
         raise StepFailed(f"{change}{origin} is refused: {row.effect}", row.hint)
 
 
-def _with_gate(restart: Change, row: CostRow | None, change: str) -> Change:
+def _add_row_gate(restart: Change, row: CostRow | None, change: str) -> Change:
+    """Return `restart` with the gate for the cost in `row`, if it needs one. A row of None is an unlisted setting.
+
+    `change` describes the changed setting, for the text of the gate.
+    """
     if row is None:
         return restart.with_gate(UNLISTED, f"{change}: the runbook does not know what this change costs")
     if row.cost is Cost.RESTART:
         return restart
-    return restart.with_gate(INTERRUPT if row.cost is Cost.TASKS else UNLISTED, f"{change}: {row.effect}")
+    gate = INTERRUPT if row.cost is Cost.TASKS else UNLISTED
+    return restart.with_gate(gate, f"{change}: {row.effect}")
 
 
-def _listed_name(role: DaemonRole, name: str) -> str:
+def _normalize_name(role: DaemonRole, name: str) -> str:
     """Return the name under which the table has a setting. Mesos 1.0 renamed `slave` to `agent`, and accepts both."""
     return name.replace("agent", "slave") if role in ("mesos_master", "mesos_slave") else name
 
 
 def _is_harmless(role: DaemonRole, row: CostRow | None, change: SettingChange) -> bool:
-    default = _DEFAULTS.get(role, {}).get(_listed_name(role, change.name))
-    before, after = (setting.value if setting else default for setting in (change.before, change.after))
+    """Return whether a change costs only the restart: both sides are the default, or the row's `unless` exempts it.
+
+    A side that is not set has the default value. If no default is known, the change is not harmless.
+    """
+    default = _DEFAULTS.get(role, {}).get(_normalize_name(role, change.name))
+    before = change.before.value if change.before else default
+    after = change.after.value if change.after else default
     if before is None or after is None:
         return False
     if before == after == default:
@@ -360,8 +391,11 @@ def _is_harmless(role: DaemonRole, row: CostRow | None, change: SettingChange) -
     return row is not None and row.unless is not None and row.unless(before, after)
 
 
-def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
-    """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
+def add_foreign_gate(change: Change, foreign: Iterable[object], consequence: str) -> Change:
+    """Return a copy of `change` that lists the `foreign` settings in its diff, and needs `activate-foreign-flags`.
+
+    Foreign settings are those that no parameter names. Without any, `change` is returned as it is.
+    """
     settings = list(foreign)
     if not settings:
         return change
@@ -369,5 +403,9 @@ def activating(change: Change, foreign: Iterable[object], consequence: str) -> C
 
 
 def listing_foreign(change: Change, foreign: Iterable[object]) -> Change:
-    """Return the change with a line in its diff for each of the `foreign` settings."""
+    """Return a copy of `change` with a line in its diff for each of the `foreign` settings. It adds no gate."""
     return replace(change, diff=change.diff + "".join(f"+foreign {setting}\n" for setting in foreign))
+
+
+costed = add_cost_gates  # the released name
+activating = add_foreign_gate  # the released name

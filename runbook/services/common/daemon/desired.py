@@ -1,4 +1,14 @@
-"""The settings that the parameters ask of a master, a slave or Marathon."""
+"""Turn the parameters of a site into the desired settings of a Mesos master, a slave or Marathon.
+
+A desired setting has one of three sources:
+
+- *own*: the runbook manages it through a dedicated parameter, such as `mesos.master.port`.
+- *as found*: the parameter `as_found` keeps the value that an adopted host already had, in place of the own one.
+- *declared*: the operator lists it under the daemon's `flags` in the parameters.
+
+Settings are mappings by name, in which None means "must not be set". `declarable` goes the other way, from a host to
+parameters. Nothing in this module changes a host.
+"""
 
 from __future__ import annotations
 
@@ -22,21 +32,28 @@ from runbook.site.declared_rules import why_refused
 
 
 def own_settings(values: Mapping[str, str | None]) -> dict[str, Setting | None]:
-    """Return the values of settings that have parameters of their own."""
+    """Wrap each value in a `Setting` whose origin is "the parameters". None stays None."""
     return {name: None if value is None else Setting(value, "the parameters") for name, value in values.items()}
 
 
 def found_settings(site: Site, host: HostParameters, role: DaemonRole) -> dict[str, Setting | None]:
-    """Return the settings that a daemon keeps as found, in place of `own_settings`. Raises SecretError."""
+    """Return the settings that `as_found` keeps for a daemon on a host. They override `own_settings`.
+
+    A ZooKeeper URL gets the site's credentials. Raises SecretError if these cannot be read.
+    """
     settings: dict[str, Setting | None] = {}
     for name, value in found_flags(site, host.name, role).items():
-        digest = site.marathon.zk_digest if (role, name) == ("marathon", "zk") else site.mesos.zk_digest
+        is_marathons_znode = (role, name) == ("marathon", "zk")
+        digest = site.marathon.zk_digest if is_marathons_znode else site.mesos.zk_digest
         settings[name] = None if value is None else Setting(with_digest(value, digest), "as_found")
     return settings
 
 
 def declared_settings(source: FlagSource, site: Site, host: HostParameters) -> dict[str, Setting | None]:
-    """Return the `flags` of a daemon on a host, under the names that `Flags` has for them."""
+    """Return the settings that the parameters list under `flags` for a daemon on a host.
+
+    A negated switch gets its positive name, as in `Flags`. A flag declared as null is None under each of its spellings.
+    """
     declared: dict[str, Setting | None] = {}
     for key, value in site.declared(host, source.role).items():
         name, position = source.switch(key)
@@ -52,7 +69,11 @@ def declared_settings(source: FlagSource, site: Site, host: HostParameters) -> d
 
 
 def seen_from(site: Site, host: HostParameters, flags: Flags) -> Flags:
-    """Return a daemon with its host, which resolves other spellings of machines, and with its declared settings."""
+    """Return a copy of `flags`, which were read from `host`, completed with what the parameters say about that host.
+
+    The copy has the declared settings and the flags that must not be written. It also has the host and the other
+    Marathon hosts, on which host names are resolved when two addresses are compared.
+    """
     peers: tuple[HostParameters, ...] = ()
     if flags.source.role == "marathon":
         peers = tuple(peer for peer in site.having("marathon") if peer.name != host.name)
@@ -62,14 +83,16 @@ def seen_from(site: Site, host: HostParameters, flags: Flags) -> Flags:
 
 
 def _find_unwritable_flags(site: Site, host: HostParameters, role: DaemonRole) -> dict[str, StepFailed]:
+    """Return the flags whose `as_found` value may stay on a host but must not be written, each with its error."""
     refusals = {flag: site.refusal_to_write(("as_found", flag_entry(role, flag), host.name)) for flag in FLAGS[role]}
     return {flag: refusal for flag, refusal in refusals.items() if refusal}
 
 
 def declarable(flags: Flags, host: HostFacts) -> dict[str, str]:
-    """Return what a daemon has beyond the runbook's own flags, as `flags` of a parameter file.
+    """Return the settings in a daemon's files that a parameter file could list under `flags`, by name.
 
-    Left out: secrets, computed values, what the program lacks, and what is not in force. Raises FactUnknown.
+    Left out: the runbook's own flags, secrets, computed values, flags that the program does not know, and values with
+    which the process does not run. Raises FactUnknown.
     """
     known = flags.source.switches(host, flags.launch) or {}
     foreign = {flag.name for flag in foreign_flags(flags)}
@@ -89,7 +112,7 @@ def declarable(flags: Flags, host: HostFacts) -> dict[str, str]:
 
 
 def is_plain(flag: ConfiguredFlag, flags: Flags) -> bool:
-    """Return whether a value is literal text that a parameter file may have."""
+    """Return whether a parameter file could hold the value of `flag`: it is not computed, secret or refused."""
     text = flags.launch.files.get(flag.path, "")
     is_computed = not flag.is_known or re.search(rf"(?m)^[^#\n]*\b{flag.variable or flag.name}[= ].*[$`]", text)
     return not (is_computed or names_secret(flag.name) or why_refused(flags.source.role, flag.name, flag.value))

@@ -1,7 +1,12 @@
-"""Read the flags and variables of a master, a slave or Marathon: those of its process, and those of its next start.
+"""Read the flags and variables of a Mesos master, a slave or Marathon: those of its process, and of its next start.
 
-Any file that its packaging reads (flag_source.py) changes the daemon at its next start, and a process may run with
-flags that no file contains any more.
+The two can differ. An edited file changes the daemon only at its next start, and a process may run with flags that no
+file contains any more. Begin with `Flags.read`. Nothing in this module changes a host.
+
+- The *source* (`FlagSource`) describes the package: its *start script* turns each file in a directory into a flag, and
+  reads *files of variables* (`source.defaults`). A host's unit may bypass that script.
+- The *launch* (`Launch`) is what the host shows: the process, the command of the next start, and the files behind it.
+- A *computed* value, such as `IP=$(hostname -i)`, is not known without running a program.
 """
 
 from __future__ import annotations
@@ -31,6 +36,10 @@ class Flags:
     """The settings of one daemon on one host: `running`, `upcoming`, and those that the parameters have `declared`.
 
     A flag has its name without dashes, whether a file, a variable or a command line sets it.
+
+        flags = Flags.read(source, host)
+        flags.running_value("port")  # "5051": what the process has
+        flags.next_value("port")  # "5052": someone has edited the file since the start
     """
 
     source: FlagSource
@@ -69,28 +78,30 @@ class Flags:
 
     @classmethod
     def unread(cls, source: FlagSource, problem: str = "") -> Flags:
-        """Return the flags of a daemon that could not be read because of `problem`; without one, of a new host."""
+        """Return an empty `Flags`: for a host that could not be read because of `problem`, or else for a new host."""
         return cls(source, Launch(source.unit, problem))
 
     @classmethod
     def read(cls, source: FlagSource, host: HostFacts, pending: frozenset[str] = frozenset()) -> Flags:
-        """Read the daemon on a host. An unknown fact is the problem of `launch`; raises errors of the connection.
+        """Read the daemon on a host. Raises errors of the connection.
 
-        pending: the files that will have changed before the next start.
+        If a fact is unknown, the result is empty and `launch.problem` has the cause.
+        pending: the files that earlier steps will change. They count as newer than the process.
         """
         try:
-            return cls._read(source, host, pending)
+            return cls._read_or_raise(source, host, pending)
         except FactUnknown as error:
             return cls.unread(source, error.message)
 
     @classmethod
-    def _read(cls, source: FlagSource, host: HostFacts, pending: frozenset[str]) -> Flags:
+    def _read_or_raise(cls, source: FlagSource, host: HostFacts, pending: frozenset[str]) -> Flags:
+        """Read the daemon's process and files, as `read` does, but raise FactUnknown if a fact is unknown."""
         host.load(source.needed_facts)
         files = source.files_on(host)
         launch = source.query.read(host, texts={file.path: file.text for file in files})
         if launch.problem:
             return cls.unread(source, launch.problem)
-        launch = _before_next_start(launch, source, pending)
+        launch = _mark_pending_as_newer(launch, source, pending)
         has_directory = not source.directory or host.value(FileTree(source.directory)) is not None
         flags = cls(
             source,
@@ -105,28 +116,36 @@ class Flags:
         return replace(flags, assigned=flags._read_assigned(host))
 
     def _read_assigned(self, host: HostFacts) -> tuple[ConfiguredFlag, ...]:
-        """Return the settings of the next start, each once for each place that has it."""
+        """Return the settings of the next start. One that is set in several places appears once for each place."""
         launch = self.launch
         if launch.process and not launch.process.unit and launch.next_start is None:
             return ()  # it was started by hand, and nothing would start it again
         assigned = list(self.source.on(launch).assigned(host, launch))
         last = {(flag.name, flag.origin): flag for flag in assigned}
-        places = [self._resolved(flag) for flag in assigned if last[flag.name, flag.origin] is flag]
-        return tuple(self._with_computed(places))
+        places = [self._resolve_file_url(flag) for flag in assigned if last[flag.name, flag.origin] is flag]
+        return tuple(self._fill_in_computed(places))
 
-    def _resolved(self, flag: ConfiguredFlag) -> ConfiguredFlag:
-        """Replace `file://PATH` by the content of the file, in the flags that have parameters of their own."""
+    def _resolve_file_url(self, flag: ConfiguredFlag) -> ConfiguredFlag:
+        """Return `flag` with a value `file://PATH` replaced by the content of that file.
+
+        Only the flags that the runbook manages (`source.own`) are resolved; others are returned as they are.
+        """
         if flag.name not in self.source.own or not flag.value.startswith("file://"):
             return flag
         content = self.launch.files.get(flag.value.removeprefix("file://"), UNKNOWN)
         return self.source.flag(flag.name, content.strip(), flag.origin, flag.variable)
 
-    def _with_computed(self, assigned: Sequence[ConfiguredFlag]) -> Iterator[ConfiguredFlag]:
-        """Yield the settings. One like `IP=$(hostname -i)` gets the value of the process while no file has changed."""
-        last, start = {flag.name: flag for flag in assigned}, self.launch.next_start
+    def _fill_in_computed(self, assigned: Sequence[ConfiguredFlag]) -> Iterator[ConfiguredFlag]:
+        """Yield the `assigned` settings, with computed values taken from the process if their files are unchanged.
+
+        Then yield the flags of the process that no file shows, but that the next start is known to keep.
+        """
+        last = {flag.name: flag for flag in assigned}
+        start = self.launch.next_start
         for flag in assigned:
             running = self.running.get(flag.name)
-            if running and not flag.is_known and flag is last[flag.name] and is_computed_again(self, flag):
+            is_computed = not flag.is_known and flag is last[flag.name]
+            if running and is_computed and is_computed_again(self, flag):
                 yield replace(flag, value=running.value, option=running.option)
             else:
                 yield flag
@@ -142,8 +161,9 @@ class Flags:
         process = self.launch.process
         if process is None or re.fullmatch(r"(.*/)?(ba|da)?sh", "".join(process.arguments[:1])):
             return {}
-        settings = {flag.name: self._resolved(flag) for flag in self.source.of_process(process)}
-        return settings if any(flag.is_flag for flag in settings.values()) else {}
+        settings = {flag.name: self._resolve_file_url(flag) for flag in self.source.of_process(process)}
+        has_flags = any(flag.is_flag for flag in settings.values())
+        return settings if has_flags else {}
 
     @cached_property
     def upcoming(self) -> Mapping[str, ConfiguredFlag]:
@@ -155,11 +175,13 @@ class Flags:
         """The flags of the process, or those of the next start if none runs. Raises StepFailed if they are unknown."""
         if not self.running:
             self.require_known()
-        alike = {name: flag for name, flag in self.upcoming.items() if not self.running or self._is_running(flag)}
+        alike = {
+            name: flag for name, flag in self.upcoming.items() if not self.running or self._has_running_value(flag)
+        }
         return {name: flag for name, flag in {**self.running, **alike}.items() if flag.is_flag}
 
     def after(self, edits: Iterable[Edit]) -> Flags:
-        """Return the daemon as it is once these edits are made."""
+        """Return a copy whose next start has these edits. Nothing is written."""
         assigned = list(self.assigned)
         for edit in edits:
             assigned = [flag for flag in assigned if flag.origin.rstrip("/") != edit.origin]
@@ -170,7 +192,10 @@ class Flags:
         return replace(self, assigned=tuple(assigned))
 
     def states(self, edits: Iterable[Edit]) -> SettingStates:
-        """Return the settings with what these edits make of them. A daemon that has never run has none to change."""
+        """Return the running and the upcoming settings for comparison, with the results of `edits` as desired values.
+
+        For a daemon that has never run, the result is empty: its first start changes no setting.
+        """
         if not self._has_run:
             return SettingStates(self.source.role)
         written = self.after(edits).upcoming
@@ -195,37 +220,45 @@ class Flags:
 
     def value(self, name: str) -> str | None:
         """Return the effective value of a flag; None if nothing sets it. Raises StepFailed if that is unknown."""
-        flag, start = self.effective.get(name), self.launch.next_start
-        is_read = start is None or (start.complete and self.source.query.recognises(start.arguments[0]))
-        is_open = not flag.is_known if flag else not (self.running or is_read)
-        if is_open and start:
+        flag = self.effective.get(name)
+        start = self.launch.next_start
+        is_start_known = start is None or (start.complete and self.source.query.recognises(start.arguments[0]))
+        is_surely_unset = bool(self.running) or is_start_known
+        is_known = flag.is_known if flag else is_surely_unset
+        if start and not is_known:
             message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
             raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
         return flag.value if flag else None
 
     def running_value(self, name: str) -> str | None:
-        """Return the value of a flag in the process; None if none runs, or it does not show that flag."""
+        """Return the value of a flag in the process; None if no process runs, or it does not show that flag."""
         return self.running[name].value if name in self.running else None
 
     def next_value(self, name: str) -> str | None:
-        """Return the value of a flag at the next start; None if it has none, or an unknown one."""
+        """Return the value of a flag at the next start; None if it has none, or an unknown one.
+
+        For a flag that is not set, this may be a value that the start script derives from `ZK_FILE`.
+        """
         if flag := self.upcoming.get(name):
             return flag.value if flag.is_known else None
-        return self.source.fallback(name, self.mesos_url) if self.uses_script and self.mesos_url else None
+        if self.uses_script and self.mesos_url:
+            return self.source.fallback(name, self.mesos_url)
+        return None
 
     def is_computed(self, name: str) -> bool:
         """Return whether a file of variables sets a flag of the next start to a value that only a run would show."""
         flag = self.upcoming.get(name)
         return flag is not None and not flag.is_known and flag.path in self.source.defaults
 
-    def _is_running(self, flag: ConfiguredFlag) -> bool:
+    def _has_running_value(self, flag: ConfiguredFlag) -> bool:
+        """Return whether the process has the same value as `flag`."""
         return self.running_value(flag.name) == flag.value
 
     # how the daemon is started
 
     @property
     def uses_script(self) -> bool:
-        """Whether the next start reads the package's files. So will that of a daemon that is not installed yet."""
+        """Whether the next start runs the package's start script. True if the daemon is not installed yet."""
         return self.source.on(self.launch) is self.source
 
     @property
@@ -248,23 +281,32 @@ class Flags:
             raise StepFailed(message, "correct the file; `sh -n FILE` shows errors of syntax")
 
     def require_own_unit(self) -> None:
-        """Raise StepFailed unless a start or stop of the expected unit is known to be one of this daemon."""
+        """Raise StepFailed if the daemon could not be read, or if it runs outside its expected systemd unit."""
         self.launch.require_known()
         if self.elsewhere:
             hint = f"make the change by hand, or move the daemon with its settings to {self.source.unit}.service"
             raise StepFailed(f"{self.elsewhere}: the runbook neither stops it nor starts a second one", hint)
 
     def names(self, path: str) -> bool:
-        """Return whether the unit, a wrapper, a file of variables or a `file://` value may name a path."""
+        """Return whether the next start may read `path`, because its unit, a script or a `file://` value mentions it.
+
+        Comments do not count. The result is True if no files of the unit are known.
+        """
         files = self.launch.files
-        unread = () if self.uses_script else self.source.defaults
-        texts = [text for file, text in files.items() if file not in unread]
-        texts += self.references if self.uses_script else ()
-        return not files or any(re.search(rf"(?m)^[^#\n]*{re.escape(path)}", text) for text in texts)
+        if not files:  # there is no unit yet
+            return True
+        if self.uses_script:
+            texts = [*files.values(), *self.references]
+        else:
+            texts = [text for file, text in files.items() if file not in self.source.defaults]
+        return any(re.search(rf"(?m)^[^#\n]*{re.escape(path)}", text) for text in texts)
 
 
 def is_computed_again(flags: Flags, flag: ConfiguredFlag) -> bool:
-    """Return whether neither the file of a setting nor one that it reads has changed since the process started."""
+    """Return whether the next start would compute the same value for `flag` as the start of the running process.
+
+    That is assumed if neither the file that sets it, nor a file that this one mentions, has changed since.
+    """
     launch = flags.launch
     if not (flags.uses_script and flag.path in flags.source.defaults):
         return launch.unchanged
@@ -275,8 +317,11 @@ def is_computed_again(flags: Flags, flag: ConfiguredFlag) -> bool:
     return inputs.isdisjoint(launch.newer)
 
 
-def _before_next_start(launch: Launch, source: FlagSource, pending: frozenset[str]) -> Launch:
-    """Return a launch in which the `pending` files count as newer than the process."""
+def _mark_pending_as_newer(launch: Launch, source: FlagSource, pending: frozenset[str]) -> Launch:
+    """Return a copy of `launch` in which the `pending` files count as newer than the process.
+
+    `unchanged` is recomputed without them, and ignores the runbook's own drop-in.
+    """
     has_unit = bool(launch.process and launch.process.unit)
     # The runbook's drop-in only adds variables, so a wrapper still computes the same values.
     unchanged = has_unit and launch.newer <= {source.drop_in}
@@ -284,6 +329,7 @@ def _before_next_start(launch: Launch, source: FlagSource, pending: frozenset[st
 
 
 def _starts_at_boot(host: HostFacts, unit: str, launch: Launch) -> bool:
+    """Return whether the unit is enabled, and not blocked by the runbook's drop-in for unconfigured daemons."""
     is_enabled = (host.value(Unit(unit)) or NO_UNIT).enablement == "enabled"
     is_blocked = any(path.endswith("/unconfigured.conf") for path in launch.unit_files)
     return is_enabled and not is_blocked

@@ -1,4 +1,12 @@
-"""Compare the process of a master, a slave or Marathon with its files."""
+"""Find the settings in which the process of a Mesos master, a slave or Marathon differs from its files.
+
+The functions take `Flags`, a reading of one daemon: `running` has the settings of the process, and `upcoming` those
+that its next start would read. They do not contact the host, and change nothing.
+
+- A setting is *in force* if the process runs with the value in the files.
+- A setting is *foreign* if neither the parameters nor the package set it. It *waits* if it is not in force yet.
+- `allowed` holds the names that the parameters declare or accept. These do not count as foreign.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +26,10 @@ _SHELL_VARIABLES = frozenset(
 
 
 def settings_in_use(flags: Flags, allowed: frozenset[str]) -> SettingStates:
-    """Return the settings in which the process must agree with its files. `allowed`: the names in the parameters.
+    """Return a comparison whose `changes()` are the settings that the process should have loaded, but has not.
 
-    Left out: foreign flags that wait for the next start, and computed values, for which the time of a file decides.
+    Left out: waiting foreign flags, and computed values, for which the time of a file decides. The comparison is empty
+    if no process shows its flags, or if a shell cannot parse the files.
     """
     if not flags.running or (flags.uses_script and not flags.is_parsed):
         return SettingStates(flags.source.role)
@@ -37,7 +46,10 @@ def settings_in_use(flags: Flags, allowed: frozenset[str]) -> SettingStates:
 
 
 def _is_compared(flags: Flags, name: str, allowed: frozenset[str]) -> bool:
-    """Return whether the process must have a setting of its files."""
+    """Return whether to compare the setting `name` of the files with the process.
+
+    It must have a known value. It must also be in a file of the package, managed by the runbook, or `allowed`.
+    """
     flag = flags.upcoming[name]
     if not flag.is_known:
         return False
@@ -48,7 +60,10 @@ def _is_compared(flags: Flags, name: str, allowed: frozenset[str]) -> bool:
 
 
 def _was_removed(flags: Flags, name: str) -> bool:
-    """Return whether a setting of the process belongs in its files, and is no longer there."""
+    """Return whether the process has a setting that was since removed from its files.
+
+    That is assumed only of what the package's start script passes on, and of what the parameters declare.
+    """
     flag = flags.running[name]
     if name in flags.upcoming or flags.next_value(name) == flag.value:
         return False
@@ -57,19 +72,22 @@ def _was_removed(flags: Flags, name: str) -> bool:
 
 
 def running_differences(flags: Flags, allowed: frozenset[str]) -> dict[str, tuple[str, str]]:
-    """Return the changes of `settings_in_use` as a plan shows them: running and configured value, by label."""
+    """Return the running and the configured value of each setting that differs, masked and labelled for a plan.
+
+    An example is `{"process, --port": ("--port=5051", "--port=5052 (/etc/mesos-slave/port)")}`.
+    """
     differences = {}
     for change in settings_in_use(flags, allowed).changes():
-        label, running, configured = _describe(flags, change.name)
+        label, running, configured = _describe_difference(flags, change.name)
         differences[f"process, {label}"] = (running, configured)
     return differences
 
 
-def _describe(flags: Flags, name: str) -> tuple[str, str, str]:
+def _describe_difference(flags: Flags, name: str) -> tuple[str, str, str]:
     """Return the label of a setting, its running value and its configured one, masked."""
     old, new = flags.running.get(name), flags.upcoming.get(name)
     if name == "ULIMIT" and new and flags.launch.process:
-        return "open files", flags.launch.process.open_files, f"{_open_files(new.value)} ({new.origin})"
+        return "open files", flags.launch.process.open_files, f"{_parse_open_files(new.value)} ({new.origin})"
     variable = (old or flags.upcoming[name]).variable
     if variable and (old or not flags.source.flag_of(variable)):
         running = shown(old.value) if old else "(not set)"
@@ -81,28 +99,33 @@ def _describe(flags: Flags, name: str) -> tuple[str, str, str]:
 
 
 def waiting_flags(flags: Flags, allowed: frozenset[str] = frozenset()) -> list[ConfiguredFlag]:
-    """Return the foreign flags and variables that the next start would activate, unless they are `allowed`."""
+    """Return the foreign flags and variables that are in the files but not in the process, except `allowed` ones."""
     return [flag for flag in foreign_flags(flags, allowed) if in_force(flags, flag) is False]
 
 
 def unloaded_from(flags: Flags, path: str) -> dict[str, str] | None:
-    """Describe, by name, the settings in which a file differs from the process. None if they cannot be compared."""
+    """Describe, by name, the settings that were set in or removed from the file `path` since the process loaded it.
+
+    Return None if the file cannot be compared with the process, for instance because it holds no flags.
+    """
     is_compared = flags.running and flags.is_parsed and flags.uses_script
     if not is_compared or not (path == ZK_FILE or flags.source.reads(path)):
         return None
     unloaded = {}
     for name, flag in flags.upcoming.items():
-        if in_force(flags, flag) is False and (_is_in(flag, path) or (path == ZK_FILE and name in flags.source.znodes)):
+        is_from_file = _is_set_in(flag, path) or (path == ZK_FILE and name in flags.source.znodes)
+        if is_from_file and in_force(flags, flag) is False:
             unloaded[name] = flag.masked_option
     file_name = path.removeprefix(f"{flags.source.directory}/").partition("/")[0].removeprefix("?")
     for name in flags.running:
-        if _was_removed(flags, name) and (path in flags.source.defaults or flags.source.switch(file_name)[0] == name):
+        belongs_in_file = path in flags.source.defaults or flags.source.switch(file_name)[0] == name
+        if belongs_in_file and _was_removed(flags, name):
             unloaded[name] = f"{name} is not set"
     return unloaded
 
 
-def _is_in(flag: ConfiguredFlag, path: str) -> bool:
-    """Return whether a file has a flag, or is an entry of the directory that has it."""
+def _is_set_in(flag: ConfiguredFlag, path: str) -> bool:
+    """Return whether `path` is the file that sets `flag`, or lies in the directory that sets it."""
     return f"{path}/".startswith(f"{flag.path.rstrip('/')}/")
 
 
@@ -114,7 +137,7 @@ def in_force(flags: Flags, flag: ConfiguredFlag) -> bool | None:
     if not flag.is_known:
         return is_computed_again(flags, flag)
     if flag.name == "ULIMIT":
-        return _has_limit(flags, process, _open_files(flag.value))
+        return _has_limit(flags, process, _parse_open_files(flag.value))
     becomes_flag = flag.is_flag and (flags.source.flag_of(flag.variable) or not flags.uses_script)
     if not flag.variable or becomes_flag:
         return flags.running_value(flag.name) == flag.value
@@ -122,12 +145,17 @@ def in_force(flags: Flags, flag: ConfiguredFlag) -> bool | None:
 
 
 def _has_limit(flags: Flags, process: DaemonProcess, limit: str) -> bool | None:
+    """Return whether the process has this limit of open files; None if it is unknown or no script applies it."""
     if not (limit and process.open_files and flags.uses_script):
         return None
     return limit == process.open_files
 
 
 def _has_variable(flags: Flags, process: DaemonProcess, flag: ConfiguredFlag) -> bool | None:
+    """Return whether the environment of the process has the value of `flag`; None if it cannot show that.
+
+    A missing variable equals an empty one.
+    """
     source = flags.source
     if flag.variable in process.environment:
         return source.variable(flag.variable, process.environment[flag.variable], "").value == flag.value
@@ -139,7 +167,7 @@ def _has_variable(flags: Flags, process: DaemonProcess, flag: ConfiguredFlag) ->
     return not flag.value
 
 
-def _open_files(limits: str) -> str:
+def _parse_open_files(limits: str) -> str:
     """Return the soft limit of open files in the arguments of `ulimit`; empty if they set none."""
     match = re.search(r"(?:^|\s)-S?n\s*(\d+)", limits)
     return match[1] if match else ""

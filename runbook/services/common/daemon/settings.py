@@ -1,4 +1,13 @@
-"""The one model of settings: `SettingStates` holds those of any daemon on one host, and compares them."""
+"""Compare the settings of a daemon on one host, to find what its next start would change.
+
+A *setting* is a flag, a variable of the environment, or a key in a configuration file. It has up to three values:
+
+- *running*: the value that the process has loaded.
+- *upcoming*: the value that a start would read from the files as they are now.
+- *desired*: the value that the runbook is about to write.
+
+`SettingStates` holds all three, for any daemon. Nothing in this module reads or changes a host.
+"""
 
 from __future__ import annotations
 
@@ -32,13 +41,13 @@ class Setting:
 
     @property
     def meaning(self) -> object:
-        """What is compared, unless a daemon has spellings of its own."""
+        """The value by which two settings are compared, unless `SettingStates.same` is given."""
         return self.value
 
 
 @dataclass(frozen=True)
 class JsonSetting(Setting):
-    """A setting that is no text. Its `value` is masked, so only its `data` shows that a secret in it has changed."""
+    """A JSON value other than a string. `value` is its masked text, so comparisons use the unmasked `data`."""
 
     data: object = field(repr=False)
 
@@ -48,7 +57,7 @@ class JsonSetting(Setting):
 
 
 def settings_of(values: Mapping[str, object], origin: str) -> dict[str, Setting]:
-    """Return texts or values of JSON as settings from one `origin`. A value None is not set."""
+    """Wrap each string or JSON value in a `Setting` from `origin`, and return them by name. None is left out."""
     settings = {}
     for name, value in values.items():
         if isinstance(value, str):
@@ -64,29 +73,34 @@ DesiredSettings = Mapping[str, Setting | None]
 
 @dataclass(frozen=True)
 class SettingChange:
-    """A setting that a restart changes. None: it is not set."""
+    """A setting whose value differs before and after a restart. None means that it is not set."""
 
     name: str
     before: Setting | None
     after: Setting | None
 
     def __str__(self) -> str:
-        return f"{self.name}: {self._masked(self.before)} -> {self._masked(self.after)}"
+        return f"{self.name}: {self._format_value(self.before)} -> {self._format_value(self.after)}"
 
-    def _masked(self, setting: Setting | None) -> str:
+    def _format_value(self, setting: Setting | None) -> str:
+        """Return the value for display, with secrets masked; `(not set)` for None."""
         if setting is None:
             return "(not set)"
         value = shown(hidden(self.name, setting.value))
         return shown(f"{self.name}={value}").partition("=")[2]  # the name may tell that JSON is an environment
 
 
-def _same_meaning(name: str, setting: Setting, other: Setting) -> bool:
+def _has_same_meaning(name: str, setting: Setting, other: Setting) -> bool:
     return setting.meaning == other.meaning
 
 
 @dataclass(frozen=True)
 class SettingStates:
-    """Settings of one daemon on one host: in its process, in its files, and as the runbook is about to write them."""
+    """The running, upcoming and desired settings of one daemon on one host.
+
+    states = SettingStates("docker", ["debug"], running={}, desired=settings_of({"debug": True}, "parameters"))
+    str(states.changes()[0])  # debug: (not set) -> true
+    """
 
     role: DaemonRole
     names: Sequence[str] = ()
@@ -97,13 +111,16 @@ class SettingStates:
     """The values that a start would read from the files as they are."""
     desired: DesiredSettings = field(default_factory=dict)
     """The values that the runbook puts in their place before that start. None: it removes the setting."""
-    same: Callable[[str, Setting, Setting], bool] = field(default=_same_meaning, repr=False, compare=False)
+    same: Callable[[str, Setting, Setting], bool] = field(default=_has_same_meaning, repr=False, compare=False)
     """Returns whether the daemon treats two values of the named setting as equal."""
     uncertain: Mapping[str, str] = field(default_factory=dict)
     """Further settings that may change but cannot be compared, each with the reason."""
 
     def changes(self) -> list[SettingChange]:
-        """Return what the next start changes, once the desired values are written."""
+        """Return the settings in `names` that the next start changes, once the desired values are written.
+
+        A name that lacks a value on either side counts as changed.
+        """
         current = self.upcoming if self.running is None else self.running
         next_start = {**self.upcoming, **self.desired}
         changes = []
@@ -114,7 +131,7 @@ class SettingStates:
         return changes
 
     def changed_values(self) -> dict[str, tuple[str, str]]:
-        """Return the old and the new value of each change that has both, by name. They are not masked."""
+        """Return the unmasked old and new value of each change, by name. Added and removed settings are left out."""
         return {
             change.name: (change.before.value, change.after.value)
             for change in self.changes()
@@ -122,5 +139,5 @@ class SettingStates:
         }
 
     def only(self, names: Container[str]) -> SettingStates:
-        """Return the states with the comparison limited to these names."""
+        """Return a copy that compares only those of its settings that are in `names`."""
         return replace(self, names=[name for name in self.names if name in names])

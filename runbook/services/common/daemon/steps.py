@@ -1,4 +1,13 @@
-"""Packaged daemons: started only once configured, and restarted if their process does not match the configuration."""
+"""The steps that start and restart a daemon which a package has installed.
+
+- `BlockUnitStart` and `AllowUnitStart` keep its unit from starting between the installation and the configuration.
+- `PackagedDaemon` is a `Service` that also restarts after an upgrade of its package.
+- `ConfiguredDaemon` also compares the flags of the process with the files. `restart.find_restart_reasons` decides.
+
+`plan_on` only reads the host, and returns the `Change` that the engine later makes with `script`. `pending` holds the
+paths that earlier steps of this run will change. A *gate* is an approval that a change needs. A flag or drop-in is
+*foreign* if neither the parameters nor a package account for it.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +27,21 @@ from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.shell import MAIN, heredoc, quote
 from runbook.services.common.daemon.costs import (
     Cost,
-    activating,
+    add_cost_gates,
+    add_foreign_gate,
     cost_of,
-    costed,
     listing_foreign,
 )
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.foreign import foreign_flags
-from runbook.services.common.daemon.restart import guarded, settings_to_activate
-from runbook.services.common.daemon.running import running_differences, unloaded_from, waiting_flags
+from runbook.services.common.daemon.restart import (
+    RestartReasons,
+    add_restart_gates,
+    find_restart_reasons,
+    settings_to_activate,
+)
+from runbook.services.common.daemon.running import running_differences, unloaded_from
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged
@@ -84,13 +98,16 @@ class BlockUnitStart(_StartBlock):
         return (*super().needed_facts, InstalledPackage(self.package))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that writes the drop-in; None if it exists, or if no installation lies ahead."""
         if self.exists_on(host) or installed_as(host, self.package, None):
             return None
-        if package_manager(host) != "rpm" or unpackaged(host, MESOS if self.unit in MESOS else ()):
+        programs = MESOS if self.unit in MESOS else ()
+        if package_manager(host) != "rpm" or unpackaged(host, programs):
             return None  # the package will not be installed
         return Change("until it is configured", unified_diff(self.path, None, self._content))
 
     def script(self, change: Change) -> str:
+        """Return the sh text that writes the drop-in atomically and reloads systemd."""
         directory = quote(self.path.rpartition("/")[0])
         return (
             f"set -e\nmkdir -p {directory}\ncd {directory}\n"
@@ -113,13 +130,17 @@ class AllowUnitStart(_StartBlock):
         return Change("remove the drop-in", f"-{self.path}\n")
 
     def script(self, change: Change) -> str:
+        """Return the sh text that removes the drop-in, and its directory if that is then empty, and reloads systemd."""
         path = quote(self.path)
         directory = quote(self.path.rpartition("/")[0])
         return f"set -e\nrm -f {path}\nrmdir --ignore-fail-on-non-empty {directory}\nsystemctl daemon-reload\n"
 
 
 def package_mark(name: str) -> str:
-    """Return what the step of a package `touches`, so that the daemons of that package foresee their restart."""
+    """Return the text that stands for a package among `pending` paths: the step that installs it `touches` this.
+
+    By it, the daemons of that package foresee their restart.
+    """
     return f"package {name}"
 
 
@@ -140,14 +161,15 @@ class PackagedDaemon(Service):
         return (*super().needed_facts, InstalledPackage(self.package), Clock())
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change of the service. A restart is irreversible after an upgrade, and gated for new drop-ins."""
         change = super().plan_on(host, pending)
         if change is None or "restart" not in change.actions:
             return change
-        if package_mark(self.package) in PackagedDaemon._stale(self, host, pending):
+        if self._find_newer_inputs(host, pending).package:
             change = replace(change, irreversible=f"the package {self.package} is replaced")
         waiting = [file.path for file in self.waiting_drop_ins(host)]
         consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
-        return activating(change, [f"drop-in: {path}" for path in waiting], consequence)
+        return add_foreign_gate(change, [f"drop-in: {path}" for path in waiting], consequence)
 
     def waiting_drop_ins(self, host: HostFacts) -> list[HostFile]:
         """Return the foreign drop-ins that changed after the service started. Raises FactUnknown."""
@@ -160,26 +182,46 @@ class PackagedDaemon(Service):
         files = [file for file in host.existing(map(PathStatus, paths)) if file.name not in self.allowed_drop_ins]
         return [file for file in files if from_packages(host, OwningPackage(file.path)) is None]
 
-    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
-        reasons = super()._stale(host, pending)
-        package, started = from_packages(host, InstalledPackage(self.package)), self.started_on(host)
+    def _find_newer_inputs(self, host: HostFacts, pending: frozenset[str]) -> RestartReasons:
+        """Return the watched files and the package that are newer than the process, or that this run will change."""
+        files = tuple(self._find_newer_files(host, pending))
+        package = from_packages(host, InstalledPackage(self.package))
+        started = self.started_on(host)
         is_newer = package is not None and started is not None and package.installed > started
         if is_newer or package_mark(self.package) in pending:
-            reasons.append(package_mark(self.package))
-        return reasons
+            return RestartReasons(files, self.package)
+        return RestartReasons(files)
+
+    def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        """Return the paths of the newer watched files, and `package NAME` if the package is newer."""
+        return _list_updates(self._find_newer_inputs(host, pending))
+
+
+def _list_updates(reasons: RestartReasons) -> list[str]:
+    """Return the files and the package among the reasons, as the diff of a restart names them."""
+    if reasons.package:
+        return [*reasons.files, package_mark(reasons.package)]
+    return list(reasons.files)
 
 
 @dataclass(frozen=True)
 class ConfiguredDaemon(PackagedDaemon):
-    """A packaged daemon whose process runs with the flags and variables in its files.
+    """A Mesos master, a slave or Marathon, whose process must run with the flags and variables in its files.
 
-    The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
-    to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
-    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`. Each changed setting
-    has the gates of its cost (costs.py), whoever wrote it; a change of the daemon's identity is refused.
+    The daemon is restarted if process and files differ, or if a file or the package changed after the start. It is not
+    restarted just to activate foreign flags. A restart that is needed anyway has these gates:
+
+    - `activate-foreign-flags`, if it activates foreign flags.
+    - `drop-settings`, if it loses a setting that only the process has.
+    - Those that `costs.py` lists for each changed setting, whoever wrote it. A change of identity is refused.
+
     A daemon that runs under another unit is reported, and any change of it is refused.
-    `allowed`: names of flags and variables that the parameters accept. `edits`: what earlier steps may write.
-    `watched`: the files of flags that steps of an own chapter write. A plan does not know their content.
+
+    flags: how the package passes flags to the daemon.
+    allowed: the names of the flags and variables that the parameters accept without setting them.
+    declared: the settings that the parameters list under `flags`.
+    edits: what earlier steps may write.
+    watched: the files of flags that a user's own chapter writes. A plan does not know their content.
     """
 
     flags: FlagSource = field(kw_only=True)
@@ -194,6 +236,7 @@ class ConfiguredDaemon(PackagedDaemon):
 
     @property
     def withholds(self) -> frozenset[str]:
+        """The files that are written only if this step is approved: declared flags, and those that cost tasks."""
         # The gates of these settings are those of this step. Without it, a crash would activate them unasked.
         return frozenset(
             edit.path
@@ -202,24 +245,32 @@ class ConfiguredDaemon(PackagedDaemon):
         )
 
     @property
-    def _named(self) -> frozenset[str]:
+    def _accepted_names(self) -> frozenset[str]:
+        """The names of the settings that are not foreign, because the parameters allow or declare them."""
         return self.allowed.union(self.declared)
 
-    def _read(self, host: HostFacts, pending: frozenset[str] = frozenset()) -> Flags:
+    def _read_flags(self, host: HostFacts, pending: frozenset[str] = frozenset()) -> Flags:
+        """Return the settings of the process and of the files on a host, together with the declared ones."""
         return replace(Flags.read(self.flags, host, pending), declared=self.declared)
 
-    def _made(self, pending: frozenset[str]) -> list[Edit]:
-        """Return the edits that will be made before this step."""
+    def _select_pending_edits(self, pending: frozenset[str]) -> list[Edit]:
+        """Return the edits whose files an earlier step will write."""
         return [edit for edit in self.edits if edit.path in pending]
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        current = self._read(host, pending)
+        """Return the change of the unit, such as a restart, with its gates; None if the daemon is as desired.
+
+        Raises StepFailed if its settings cannot be read, or if the change is refused.
+        """
+        # Read the flags, as they are and as earlier steps will leave them.
+        current = self._read_flags(host, pending)
         current.launch.require_known()
-        edits = self._made(pending)
+        edits = self._select_pending_edits(pending)
         written = current.after(edits)
         if written.elsewhere:
-            return self._leave_elsewhere(written, pending)
+            return self._report_other_unit(written, pending)
 
+        # Build the change. `Service` compares the unit's state, and restarts for the reasons of `_decide_restart`.
         change = super().plan_on(host, pending)
         if change is None:
             return None
@@ -227,65 +278,61 @@ class ConfiguredDaemon(PackagedDaemon):
         if not starts(change):
             return change
 
+        # Add the gates for what the start activates.
         if written.launch.process is None:
-            change = listing_foreign(change, foreign_flags(written, self._named))
+            change = listing_foreign(change, foreign_flags(written, self._accepted_names))
         elif "restart" in change.actions:
-            change = guarded(change, self.name, written, self._named)
-        return costed(change, settings_to_activate(current, edits, self._named, self.watched, pending))
+            change = add_restart_gates(change, self.name, written, self._accepted_names)
+        settings = settings_to_activate(current, edits, self._accepted_names, self.watched, pending)
+        return add_cost_gates(change, settings)
 
-    def _leave_elsewhere(self, flags: Flags, pending: frozenset[str]) -> Change:
-        """Report a daemon that another unit runs. Raises StepFailed if it needs a change, or no unit runs it."""
+    def _decide_restart(self, host: HostFacts, pending: frozenset[str]) -> RestartReasons:
+        """Read the host, and return why the running daemon must be restarted. The result is empty if it need not be."""
+        newer = self._find_newer_inputs(host, pending)
+        edits = self._select_pending_edits(pending)
+        return find_restart_reasons(newer, self._read_flags(host), edits, self._accepted_names, pending)
+
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return the differences of the unit and, if it is to keep running, the flags for which it restarts."""
+        differences = super().compare_on(host, pending)
+        if "state" in differences or not self.running:
+            return differences
+        return {**differences, **self._decide_restart(host, pending).flags}
+
+    def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        """Return the files and the package for which the daemon restarts."""
+        if not super()._find_unloaded_updates(host, pending):  # the usual case, which needs no parsing of flags
+            return []
+        return _list_updates(self._decide_restart(host, pending))
+
+    def _report_other_unit(self, flags: Flags, pending: frozenset[str]) -> Change:
+        """Return a change that only reports that the daemon runs under another systemd unit. No script runs for it.
+
+        Raises StepFailed if that daemon would need a restart or a stop, or if no unit runs it at all.
+        """
         assert flags.launch.process is not None
         gets_new_files = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
-        needs_change = gets_new_files or not self.running or running_differences(flags, self._named)
+        needs_change = gets_new_files or not self.running or running_differences(flags, self._accepted_names)
         if needs_change or not flags.launch.process.unit:
             flags.require_own_unit()
         return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
+        """Return what a rollback needs to know: the process, all files that its start reads, and the costly ones."""
         daemon = super().read_daemon(host)
-        flags = self._read(host)
+        flags = self._read_flags(host)
         settings = {*daemon.settings, *self.flags.defaults, *flags.launch.files}
         costly = {ZK_FILE, *(flag.path for flag in flags.assigned if self._is_costly(flag.name))}
         return replace(daemon, settings=tuple(sorted(settings)), costly=tuple(sorted(costly)), shared=(ZK_FILE,))
 
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
-        unloaded = unloaded_from(self._read(host), path)
+        """Describe the settings in the file `path` that the process has not loaded, each with whether it is costly."""
+        unloaded = unloaded_from(self._read_flags(host), path)
         if unloaded is None:
-            return dict.fromkeys(super().drift_in(host, path), path in self.read_daemon(host).costly)
+            drift = super().drift_in(host, path)  # by the time of the file
+            return dict.fromkeys(drift, path in self.read_daemon(host).costly)
         return {text: path == ZK_FILE or self._is_costly(name) for name, text in unloaded.items()}
 
     def _is_costly(self, name: str) -> bool:
+        """Return whether a change of this setting can cost tasks, the daemon's state, or a slave's registration."""
         return name in self.flags.registered or cost_of(self.flags.role, name) in (Cost.TASKS, Cost.IDENTITY)
-
-    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
-        differences = super().compare_on(host, pending)
-        if "state" in differences or not self.running:
-            return differences
-        written = self._read(host).after(self._made(pending))
-        return {**differences, **running_differences(written, self._named)}
-
-    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
-        reasons = super()._stale(host, pending)
-        if not reasons:
-            return reasons
-        flags = self._read(host)
-        reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
-        if pending.intersection(reasons):
-            return reasons  # this run changes a file or the package
-        if not all(map(self.flags.reads, reasons)):
-            return reasons  # more than flags has changed, such as the unit
-        if self._only_foreign_flags_wait(flags):
-            return []
-        return reasons
-
-    def _only_foreign_flags_wait(self, flags: Flags) -> bool:
-        if not flags.is_parsed:
-            return False
-        return bool(waiting_flags(flags, self._named)) and not running_differences(flags, self._named)
-
-
-def _is_unread(path: str, flags: Flags) -> bool:
-    """Return whether a path is one of the package's that the start of this daemon does not read."""
-    is_optional = path == ZK_FILE or (flags.source.reads(path) and not flags.uses_script)
-    return is_optional and not flags.names(path)

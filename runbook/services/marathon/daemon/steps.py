@@ -253,7 +253,7 @@ class MarathonService(ConfiguredDaemon):
             raise StepFailed(message, restore_guard.HINT)
 
     def _refuse_other_znodes(self, host: HostFacts, pending: frozenset[str]) -> None:
-        flags = replace(Flags.read(self.flags, host), host=self.host).after(self._made(pending))
+        flags = replace(Flags.read(self.flags, host), host=self.host).after(self._select_pending_edits(pending))
         for name, url in self.urls:
             ZnodeFlag(flags, name, url).require_same(changes=True)
             is_lost = name in flags.running and loses(flags, name)
@@ -261,12 +261,12 @@ class MarathonService(ConfiguredDaemon):
                 message = f"a restart of {PROGRAM} would lose {flags.running[name].masked_option}"
                 raise StepFailed(message, "apply its chapter first, which writes that flag")
 
-    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
+    def _compare_process(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
-        return super()._runs_differently(host) | (stall if stalls.logs_stall(host) else {})
+        return super()._compare_process(host) | (stall if stalls.logs_stall(host) else {})
 
-    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
-        reasons = super()._stale(host, pending)
+    def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        reasons = super()._find_unloaded_updates(host, pending)
         if replaced_libraries(host, self.unit_on(host).main_pid, "libmesos-"):
             reasons.append("libmesos")
         elif self.awaits_mesos:

@@ -12,7 +12,7 @@ from runbook.errors import StepFailed
 from runbook.facts.docker import SETTINGS, DaemonHelp
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
-from runbook.services.common.daemon.costs import COSTS, costed
+from runbook.services.common.daemon.costs import COSTS, add_cost_gates
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.settings import SettingStates, settings_of
@@ -169,4 +169,4 @@ def test_a_secret_is_compared_but_not_shown() -> None:
 
 def test_an_uncertain_identity_asks_instead_of_refusing() -> None:
     settings = SettingStates("docker", uncertain={"userns-remap": "its file is newer"})
-    assert costed(Change("restart"), settings).gates == ("change-setting",)
+    assert add_cost_gates(Change("restart"), settings).gates == ("change-setting",)
