@@ -2,6 +2,10 @@
 
 An event is a flat mapping of names to JSON values; its key `event` names what happened (`step`, `check`, `gate`,
 `progress`, …). Events are not stored: without an observer they are dropped, so services can be used in any program.
+
+    unsubscribe = subscribe(print)
+    emit_note("node2 was skipped")  # prints {'event': 'note', 'text': 'node2 was skipped'}
+    unsubscribe()
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ Event = dict[str, Any]
 Observer = Callable[[Event], None]
 
 _observers: tuple[Observer, ...] = ()
-_changing = threading.Lock()
+_observers_lock = threading.Lock()
 
 
 def subscribe(observer: Observer) -> Callable[[], None]:
@@ -32,25 +36,29 @@ def subscribe(observer: Observer) -> Callable[[], None]:
     so that no work continues unrecorded if the journal cannot be written.
     """
     global _observers
-    with _changing:
+    with _observers_lock:
         _observers = (*_observers, observer)
 
     def unsubscribe() -> None:
         global _observers
-        with _changing:
+        with _observers_lock:
             _observers = tuple(other for other in _observers if other is not observer)
 
     return unsubscribe
 
 
 def emit(**event: Any) -> None:
-    """Send an event to all observers, with known secrets masked. The argument `event` names its kind."""
+    """Send an event to all observers, with known secrets masked. The argument `event` names its kind.
+
+    While a `HeldEvents` is active, the event may be queued there instead. Raises what an observer raises.
+    """
     held = HeldEvents.current
-    if held is None or not held.takes(event):
-        _deliver(event)
+    if held is None or not held.hold(event):
+        _notify_observers(event)
 
 
-def _deliver(event: Event) -> None:
+def _notify_observers(event: Event) -> None:
+    """Mask the secrets in an event, and call each observer with its own copy."""
     if observers := _observers:
         masked: Event = redact_data(event)
         for observer in observers:
@@ -58,7 +66,11 @@ def _deliver(event: Event) -> None:
 
 
 class HeldEvents:
-    """Holds back the events of all threads until `release`, or the end of `with`. The kinds in `passing` pass."""
+    """A context manager that queues the events of all threads, so that they can be sent later or discarded.
+
+    The queue is sent by `release`, or at the end of the `with` block. Events of the kinds in `passing` are sent at
+    once.
+    """
 
     current: ClassVar[HeldEvents | None] = None
 
@@ -66,7 +78,7 @@ class HeldEvents:
         self._passing = passing
         self._events: list[Event] = []
         self._is_released = False
-        self._turn = threading.RLock()
+        self._lock = threading.RLock()
 
     def __enter__(self) -> Self:
         HeldEvents.current = self
@@ -76,25 +88,27 @@ class HeldEvents:
         HeldEvents.current = None
         self.release()
 
-    def takes(self, event: Event) -> bool:
-        """Hold an event back and return True, or return False if it is to be sent now."""
-        with self._turn:
+    def hold(self, event: Event) -> bool:
+        """Queue an event and return True. Return False, without queueing it, if the caller must send it now."""
+        with self._lock:
             if self._is_released or event["event"] in self._passing:
                 return False
             self._events.append(event)
             return True
 
+    takes = hold  # the released name
+
     def release(self) -> None:
-        """Send the events in their order, and hold no further one. Raises what an observer raises."""
-        with self._turn:
+        """Send the queued events in their order, and stop queueing. Raises what an observer raises."""
+        with self._lock:
             self._is_released = True
             events, self._events = self._events, []
             for event in events:
-                _deliver(event)
+                _notify_observers(event)
 
     def drop(self) -> None:
-        """Discard the events that are held."""
-        with self._turn:
+        """Discard the queued events. Later ones are still queued."""
+        with self._lock:
             self._events.clear()
 
 
@@ -108,7 +122,7 @@ class NoteLevel(StrEnum):
 
 
 class Note(str):
-    """The text of a note with its level. It passes wherever a text does, and a plain text has the level `note`.
+    """A message for the operator: a string with a level. A plain string counts as a note of the level `note`.
 
     `at_once`: the operator must see it while the run lasts. Unless it is a detail, the end of the run repeats it.
     """
@@ -134,7 +148,7 @@ class Note(str):
 
     @classmethod
     def of(cls, text: str) -> Self:
-        """Return any text as a note."""
+        """Return `text` itself if it is a `Note`, otherwise a note of the default level with that text."""
         return text if isinstance(text, cls) else cls(text)
 
     @property
@@ -143,7 +157,7 @@ class Note(str):
         return f"⚠ {self}" if self.level in (NoteLevel.WARNING, NoteLevel.UNFINISHED) else str(self)
 
     def event(self) -> Event:
-        """Return it as an event, without the fields that have their defaults."""
+        """Return the `note` event for this note, without the fields that have their defaults. Nothing is emitted."""
         event: Event = {"event": "note", "text": str(self)}
         if self.level is not NoteLevel.NOTE:
             event["level"] = self.level.value
@@ -167,7 +181,10 @@ def emit_progress(step: str, *, host: str = "", done: int = 0, total: int = 0, *
 
 
 def reported(chunks: Iterable[bytes], step: str, total: int = 0) -> Iterator[bytes]:
-    """Yield the chunks of a stream of `total` bytes. Emit progress for the first, then every `REPORT_INTERVAL`."""
+    """Yield the `chunks` of a stream of `total` bytes unchanged, and emit progress events under the name `step`.
+
+    There is one event for the first chunk, and then at most one every `REPORT_INTERVAL` seconds.
+    """
     done = 0
     due = time.monotonic()
     for chunk in chunks:

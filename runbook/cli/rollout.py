@@ -1,4 +1,9 @@
-"""`runbook check`, and `runbook rollout` with its short forms `plan`, `apply` and `verify`."""
+"""The commands `runbook check` and `runbook rollout`, and the short forms `plan`, `apply` and `verify`.
+
+A *rollout* runs the chapters of the runbook on the cluster that a parameter file (SITE) describes. This module only
+declares the commands and their options. `Invocation` validates the options and starts the run. The docstrings of the
+commands are their `--help` texts.
+"""
 
 from __future__ import annotations
 
@@ -89,8 +94,8 @@ def rollout(ctx: click.Context, /, site: Path | None, **options: Any) -> None:
     ctx.exit(Invocation.of(ctx, options).run(site))
 
 
-def _in_mode(mode: str, without: Collection[str], help: str) -> click.Command:
-    """Return `rollout` for one mode, without the options that this mode has no use for."""
+def _build_mode_command(mode: str, without: Collection[str], help: str) -> click.Command:
+    """Return a command named `mode` that works like `rollout --mode MODE`, but lacks the options in `without`."""
 
     @click.pass_context
     def run(ctx: click.Context, /, site: Path | None, **options: Any) -> None:
@@ -101,11 +106,13 @@ def _in_mode(mode: str, without: Collection[str], help: str) -> click.Command:
 
 
 # A resumed rollout has the mode of its record, so a command that promises to change nothing resumes none.
-_OF_CHANGES = ("approve", "plan", "yes", "reason", "no_input", "max_concurrency", "max_errors", "no_rollback")
-_OF_CONTINUING = ("resume", "accept_changes", "retry_failed")
+_CHANGE_OPTIONS = ("approve", "plan", "yes", "reason", "no_input", "max_concurrency", "max_errors", "no_rollback")
+_RESUME_OPTIONS = ("resume", "accept_changes", "retry_failed")
 
-plan = _in_mode("plan", (*_OF_CHANGES, *_OF_CONTINUING), "Show what `apply` would change on SITE. Changes nothing.")
-apply = _in_mode("apply", ("sequential",), "Bring SITE to the state that its parameters describe.")
-verify = _in_mode(
-    "verify", (*_OF_CHANGES, *_OF_CONTINUING), "Compare SITE with its parameters, and report differences as drift."
+plan = _build_mode_command(
+    "plan", (*_CHANGE_OPTIONS, *_RESUME_OPTIONS), "Show what `apply` would change on SITE. Changes nothing."
+)
+apply = _build_mode_command("apply", ("sequential",), "Bring SITE to the state that its parameters describe.")
+verify = _build_mode_command(
+    "verify", (*_CHANGE_OPTIONS, *_RESUME_OPTIONS), "Compare SITE with its parameters, and report differences as drift."
 )

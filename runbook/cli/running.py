@@ -1,4 +1,8 @@
-"""What `runbook rollout` and `runbook operate` share: options, the choice of how to start, and the output."""
+"""What `runbook rollout` and `runbook operate` share: their options, how a run is started, and its final output.
+
+A command passes its options to `Invocation.of`, which validates them, and then calls `Invocation.run`. Each run leaves
+a *record*: a directory below `outputs/` with its journal and its executed notebooks.
+"""
 
 from __future__ import annotations
 
@@ -81,21 +85,27 @@ _RECORD_OPTIONS = (
 
 
 def run_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options to a command."""
+    """Decorate a click command with the options for concurrency, rollback, resuming, the record and the output."""
     return combined(*_SCOPE_OPTIONS, *_RECORD_OPTIONS)(command)
 
 
 def record_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add only the options for the record and the output, to a command that is run again instead of resumed."""
+    """Decorate a click command that cannot be resumed with the options for the record and the output."""
     return combined(*_RECORD_OPTIONS)(command)
 
 
 def given_options(ctx: click.Context, names: Collection[str]) -> dict[str, Any]:
-    """Return those of the options with these names that the command line sets."""
+    """Return the values of the options in `names` that the user has set. Options left at their default are omitted."""
     return {name: ctx.params[name] for name in names if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT}
 
 
-def _check_notify(command: str | None) -> None:
+def _format_option(name: str) -> str:
+    """Return an option as the user types it: `--retry-failed` for `retry_failed`."""
+    return f"--{name.replace('_', '-')}"
+
+
+def _validate_notify_command(command: str | None) -> None:
+    """Raise ParameterError if the value of `--notify` cannot be split into a command and its arguments."""
     try:
         if command:
             notify_syntax.split(command)
@@ -105,7 +115,12 @@ def _check_notify(command: str | None) -> None:
 
 @dataclass(frozen=True)
 class Invocation:
-    """The options of one command. `given` has those for `rollout.start` that the command line sets."""
+    """One call of a command, with its validated options.
+
+    given: the options that the user has set, except those below. They are passed to `rollout.start`.
+    resume, retry_failed: the record that `--resume` or `--retry-failed` names.
+    accept_changes, sign, notify, as_json: the options of these names.
+    """
 
     given: dict[str, Any]
     resume: str | None
@@ -117,15 +132,22 @@ class Invocation:
 
     @classmethod
     def of(cls, ctx: click.Context, options: Collection[str], mode: str | None = None) -> Invocation:
-        """Read these options. `mode` is that of a command without `--mode`.
+        """Validate the command line in `ctx`, and return its invocation.
 
-        Raises UsageError for options that contradict each other, and the errors of `with_plan`.
+        `options` names the options to read. `mode` is the fixed mode of a command without `--mode`, such as `apply`.
+        With `--plan`, the record of that plan is loaded.
+
+        Raises UsageError for options that contradict each other, ParameterError for an invalid `--notify`, and the
+        errors of `with_plan`.
         """
         given = given_options(ctx, options)
-        if empty := [name for name in ("resume", "retry_failed") if given.get(name) == ""]:
-            raise click.UsageError(f"--{empty[0].replace('_', '-')} is empty: name a record")
-        resumed, accept_changes = given.pop("resume", None), given.pop("accept_changes", False)
-        if resumed and (fixed := [f"--{name.replace('_', '-')}" for name in FIXED if name in given]):
+        for name in ("resume", "retry_failed"):
+            if given.get(name) == "":
+                raise click.UsageError(f"{_format_option(name)} is empty: name a record")
+        resumed = given.pop("resume", None)
+        accept_changes = given.pop("accept_changes", False)
+        fixed = [_format_option(name) for name in FIXED if name in given]
+        if resumed and fixed:
             raise click.UsageError(f"--resume continues with the options of the record: remove {', '.join(fixed)}")
         if mode and not resumed:
             given["mode"] = mode
@@ -134,25 +156,34 @@ class Invocation:
         retried = given.pop("retry_failed", None)
         if retried and "plan" in given:
             raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
-        sign, notify, as_json = given.pop("sign", None), given.pop("notify", None), given.pop("as_json", False)
-        _check_notify(notify)
+        sign = given.pop("sign", None)
+        notify = given.pop("notify", None)
+        as_json = given.pop("as_json", False)
+        _validate_notify_command(notify)
         given = with_plan(given, resumed=bool(resumed), site_named=ctx.params.get("site") is not None)
         return cls(given, resumed, retried, accept_changes, sign, notify, as_json)
 
     def run(self, site: Path | None, **more: Any) -> int:
-        """Run the notebooks with `more` options, print the result, and return the exit status."""
+        """Run the rollout or operation on `site`, print its result, and return the exit status.
+
+        `more` adds options to `given`, or overrides them. In mode `apply` the run changes the hosts.
+        """
         from runbook import settings
         from runbook.records import notification, signatures
 
         with signatures.signing_with(self.sign), settings.given(notification.VARIABLE, self.notify):
-            finished = self._start(site, self.given | more)
+            finished = self._run_rollout(site, self.given | more)
         if self.as_json:
             click.echo(json.dumps(finished.data(), indent=2))
         else:
             print_briefing(finished.directory, finished.history, verbose=self.given.get("verbose", False))
         return finished.status
 
-    def _start(self, site: Path | None, given: dict[str, Any]) -> Finished:
+    def _run_rollout(self, site: Path | None, given: dict[str, Any]) -> Finished:
+        """Run to its end what the options select: a resumed run, a retry, the apply of a plan, or a new run.
+
+        Only a new run needs `site`, and raises UsageError without it. The others find it in their record.
+        """
         from runbook.rollout import start
 
         if self.resume:

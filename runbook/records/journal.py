@@ -1,4 +1,6 @@
-"""The journal of a record: one JSON line per event, appended, synced and never changed.
+"""The journal of a run: one JSON line per event, appended, synced and never changed.
+
+It lies in the run's *record*, a directory below `outputs/`. An *entry* is an event as one line stores it.
 
 Each line contains its number (`seq`), its time (`time`, UTC) and the SHA-256 of the line before it (`prev`; 64 zeros in
 the first line). Modifying, removing or inserting a line breaks this chain, and `verify` reports where.
@@ -9,6 +11,11 @@ while it finds the last line and writes the next one.
 After a power loss the last line may be torn (incomplete). The fragment is kept: the next append terminates it with a
 newline and adds a `torn_line` entry, in which `prev` is the hash of the fragment and `before` the hash of the line
 before the fragment. A fragment without such an entry is a fault.
+
+    with Journal(path) as journal:
+        journal.append({"event": "note", "text": "node2 was skipped"})
+    read(path)  # the entries: each event with its `seq`, `time` and `prev`
+    verify(path)  # the faults; empty if the chain is intact
 """
 
 from __future__ import annotations
@@ -49,6 +56,7 @@ class Fault:
 
 
 def utc_now() -> str:
+    """Return the current time as the journal writes it, such as `2016-05-01T12:00:00.000Z`."""
     return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -60,14 +68,15 @@ class Journal:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._one_thread = threading.Lock()
+        self._thread_lock = threading.Lock()
         try:
             self._file = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            raise self._unwritable(error) from error
-        self._end = 0  # offset in bytes after the last counted line
-        self._lines = 0
-        self._last = GENESIS
+            raise self._build_write_error(error) from error
+        # The position in the chain: how far this object has read or written the file.
+        self._end = 0  # the offset in bytes after the last known line
+        self._lines = 0  # the number of lines up to there
+        self._last = GENESIS  # the hash of the last of them
 
     def append(self, event: Mapping[str, Any], prepare: Callable[[bytes], None] | None = None) -> Entry:
         """Append an event, sync it to the disk, and return the complete entry.
@@ -75,15 +84,15 @@ class Journal:
         `prepare` is called before the write with the content that the journal will have afterwards, while no other
         process can write to it. If `prepare` raises an error, the event is not written.
         """
-        with self._exclusive():
-            fragment = self._catch_up()
+        with self._lock_file():
+            fragment = self._read_new_lines()
             if fragment:
-                self._end_fragment(fragment)
-            return self._write(event, prepare=prepare)
+                self._repair_torn_line(fragment)
+            return self._write_entry(event, prepare=prepare)
 
     def close(self) -> None:
         """Close the file. A second call does nothing."""
-        with self._one_thread:
+        with self._thread_lock:
             if self._file >= 0:
                 os.close(self._file)
                 self._file = -1
@@ -95,8 +104,9 @@ class Journal:
         self.close()
 
     @contextmanager
-    def _exclusive(self) -> Iterator[None]:
-        with self._one_thread:
+    def _lock_file(self) -> Iterator[None]:
+        """Keep other threads and processes from writing during the `with` block. An OSError becomes a RecordError."""
+        with self._thread_lock:
             try:
                 fcntl.flock(self._file, fcntl.LOCK_EX)
                 try:
@@ -104,46 +114,59 @@ class Journal:
                 finally:
                     fcntl.flock(self._file, fcntl.LOCK_UN)
             except OSError as error:
-                raise self._unwritable(error) from error
+                raise self._build_write_error(error) from error
 
-    def _catch_up(self) -> bytes:
-        """Count the lines that were added since the last call; return the fragment after the last complete line."""
+    def _read_new_lines(self) -> bytes:
+        """Move the position past the lines that others have appended. Return the incomplete last line, if any.
+
+        Raises RecordError if the file has become shorter.
+        """
         size = os.fstat(self._file).st_size
         if size < self._end:
             raise RecordError(
                 f"{self.path}: the journal was truncated from {self._end} to {size} bytes while it was in use",
                 "keep the directory as it is, find out what truncated the file, and start a new rollout",
             )
-        *lines, fragment = _read(self._file, self._end, size).split(b"\n")
+        *lines, fragment = _read_range(self._file, self._end, size).split(b"\n")
         for line in lines:
-            self._count(line)
+            self._advance_position(line)
         return fragment
 
-    def _end_fragment(self, fragment: bytes) -> None:
-        counted = self._end, self._lines, self._last
-        self._count(fragment)
+    def _repair_torn_line(self, fragment: bytes) -> None:
+        """Terminate the incomplete last line `fragment` with a newline, and move the position past it.
+
+        Unless the fragment is a whole entry, a `torn_line` entry follows it. If the write fails, the position is
+        restored.
+        """
+        position = self._end, self._lines, self._last
+        hash_before = self._last
+        self._advance_position(fragment)
         try:
-            if _parse(fragment) is None:
-                torn = {"event": "torn_line", "line": self._lines, "bytes": len(fragment), "before": counted[2]}
-                self._write(torn, first=b"\n")
+            if _parse_entry(fragment) is None:
+                torn = {"event": "torn_line", "line": self._lines, "bytes": len(fragment), "before": hash_before}
+                self._write_entry(torn, first=b"\n")
             else:  # only the newline is missing
-                self._put(b"\n")
+                self._append_bytes(b"\n")
         except BaseException:
-            self._end, self._lines, self._last = counted
+            self._end, self._lines, self._last = position
             raise
 
-    def _write(
+    def _write_entry(
         self, event: Mapping[str, Any], first: bytes = b"", prepare: Callable[[bytes], None] | None = None
     ) -> Entry:
+        """Append an event as the next entry of the chain, move the position past it, and return the entry.
+
+        `first` is written before the line, in the same write. For `prepare` see `append`.
+        """
         entry: Entry = {"seq": self._lines + 1, "time": utc_now(), "prev": self._last, **event}
         line = json.dumps(entry, ensure_ascii=False, default=str).encode()
         if prepare is not None:
-            prepare(_read(self._file, 0, self._end) + line + b"\n")
-        self._put(first + line + b"\n")
-        self._count(line)
+            prepare(_read_range(self._file, 0, self._end) + line + b"\n")
+        self._append_bytes(first + line + b"\n")
+        self._advance_position(line)
         return entry
 
-    def _put(self, content: bytes) -> None:
+    def _append_bytes(self, content: bytes) -> None:
         """Append `content` and sync the file. If that fails, remove what was written."""
         size = os.fstat(self._file).st_size
         data = memoryview(content)
@@ -156,12 +179,14 @@ class Journal:
                 os.ftruncate(self._file, size)
             raise
 
-    def _count(self, line: bytes) -> None:
+    def _advance_position(self, line: bytes) -> None:
+        """Move the position past `line`, which is given without its newline. The file is not touched."""
         self._end += len(line) + 1
         self._lines += 1
         self._last = sha256(line)
 
-    def _unwritable(self, error: OSError) -> RecordError:
+    def _build_write_error(self, error: OSError) -> RecordError:
+        """Return the RecordError that reports a failure to open or write the journal."""
         return RecordError(
             f"{self.path}: cannot write the journal: {error.strerror or error}",
             "free disk space or correct the permissions, then run again; no change is made without a record",
@@ -176,7 +201,7 @@ class Tail:
         self._end = 0
 
     def read(self) -> list[Entry]:
-        """Return the new entries in order. A line that is not complete yet is left for the next call."""
+        """Return the entries that were appended since the last call. An incomplete line is left for the next call."""
         try:
             with self.path.open("rb") as file:
                 file.seek(self._end)
@@ -202,7 +227,7 @@ class ParsedJournal:
     def __init__(self, text: bytes) -> None:
         self.text = text
         self.lines = text.split(b"\n")[:-1]
-        self.parsed = [_parse(line) for line in self.lines]
+        self.parsed = [_parse_entry(line) for line in self.lines]
         self.entries = [entry for entry in self.parsed if entry is not None]
 
 
@@ -216,7 +241,7 @@ def backwards(text: bytes) -> Iterator[Entry]:
     end = text.rfind(b"\n")
     while end >= 0:
         before = text.rfind(b"\n", 0, end)
-        if (entry := _parse(text[before + 1 : end])) is not None:
+        if (entry := _parse_entry(text[before + 1 : end])) is not None:
             yield entry
         end = before
 
@@ -230,7 +255,7 @@ def verify(path: Path, last: object = None, text: bytes | None = None) -> list[F
 
 
 def faults_of(path: Path, content: ParsedJournal, last: object = None) -> list[Fault]:
-    """Return the faults in the content of the journal `path`, in the order of its lines.
+    """Check the hash chain of the journal `path`, whose text is `content`. Return its faults in the order of lines.
 
     The hash of each line is in the next line or, if the next line is torn, in the `torn_line` entry after it. If the
     line that holds the hash is itself faulty, it proves nothing about the earlier line, and only the later fault is
@@ -255,12 +280,16 @@ def faults_of(path: Path, content: ParsedJournal, last: object = None) -> list[F
                 messages[number] = "modified"
         elif follower is not None:
             if follower.get("prev") != sha256(line):
-                messages[number] = _broken_after(number, entry["seq"], follower["seq"]) if entry else "modified"
+                messages[number] = _describe_broken_link(number, entry["seq"], follower["seq"]) if entry else "modified"
         elif number == len(lines) and last not in (None, sha256(line)):
             messages[number] = "modified, or the lines after it were removed"
-    witness = {number: number + 2 if number + 1 in torn else number + 1 for number in messages}
-    faults = [Fault(path, number, message) for number, message in messages.items() if witness[number] not in messages]
-    if not faults and parsed and parsed[0] and (parsed[0].get("prev"), parsed[0]["seq"]) != (GENESIS, 1):
+    faults = []
+    for number, message in messages.items():
+        line_with_hash = number + 2 if number + 1 in torn else number + 1
+        if line_with_hash not in messages:
+            faults.append(Fault(path, number, message))
+    first = parsed[0] if parsed else None
+    if not faults and first and (first.get("prev"), first["seq"]) != (GENESIS, 1):
         faults.append(Fault(path, 1, "the lines before it were removed"))
     return [*faults, *torn_end(path, content.text)]
 
@@ -272,17 +301,22 @@ def torn_end(path: Path, text: bytes) -> list[Fault]:
     return [Fault(path, text.count(b"\n") + 1, message)] if fragment else []
 
 
-def _broken_after(number: int, seq: int, following: int) -> str:
-    """Describe how the journal is damaged at line `number`. `seq`, `following`: `seq` of that line and the next."""
+def _describe_broken_link(number: int, seq: int, following: int) -> str:
+    """Return why the line after line `number` lacks its hash: a line was modified, or lines were inserted or removed.
+
+    `seq` and `following` are the sequence numbers that these two lines state.
+    """
     if seq != number or following == number + 1:
         return "modified"
     if following <= number:
         return "lines were inserted after it"
-    missing = f"line {number + 1} was" if following == number + 2 else f"lines {number + 1} to {following - 1} were"
-    return f"{missing} removed after it"
+    if following == number + 2:
+        return f"line {number + 1} was removed after it"
+    return f"lines {number + 1} to {following - 1} were removed after it"
 
 
-def _parse(line: bytes) -> Entry | None:
+def _parse_entry(line: bytes) -> Entry | None:
+    """Return the entry in a line; None unless it is a JSON object with `seq` and `event`."""
     try:
         entry = fast_json.loads(line)
     except (ValueError, RecursionError):  # incomplete, not UTF-8, or nested more deeply than any entry
@@ -291,7 +325,8 @@ def _parse(line: bytes) -> Entry | None:
     return entry if is_entry else None
 
 
-def _read(file: int, start: int, end: int) -> bytes:
+def _read_range(file: int, start: int, end: int) -> bytes:
+    """Return the bytes from offset `start` up to `end` of an open file, without moving its file offset."""
     pieces = []
     while start < end and (piece := os.pread(file, end - start, start)):
         pieces.append(piece)

@@ -1,6 +1,10 @@
 """The first half of a rollout: choose its notebooks, validate the request, and hash the files that it will read.
 
-Nothing is changed, locked or recorded here, so a refused request leaves no record.
+`prepare` turns a `RolloutRequest` into a `Preparation`, which `run.py` executes. Each chapter is one notebook, and runs
+in its own Jupyter kernel. A *scope* selects sections and hosts; a *span* is the part of one notebook that lies between
+`--from` and `--to`.
+
+No host is changed, and nothing is locked or recorded here, so a refused request leaves no record.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ class Preparation:
 
     notebooks: those to run, in order, each with its parameters inserted.
     scopes: the sections and hosts for each of them.
-    terms: what all kernels must find unchanged.
+    terms: the hashes of the input files, by which each kernel detects an edit during the run.
     inputs: the fields for the journal entry that begins this attempt.
     notes: what to record before the first chapter.
     """
@@ -63,7 +67,10 @@ class _NotebookChoice:
 
 
 def prepare(request: RolloutRequest) -> Preparation:
-    """Validate a request, and return what is needed to run it.
+    """Load the site, validate the request, and return what is needed to run it.
+
+    In this process, it also registers the site's secrets for masking, and selects the directory `own/` from which the
+    user's modules are imported.
 
     Raises ParameterError for an invalid parameter file, selection or gate, a notebook without a cell for the
     parameters, a secret that cannot be resolved, and files or routes that changed since the reviewed plan.
@@ -71,24 +78,28 @@ def prepare(request: RolloutRequest) -> Preparation:
     site = Site.load(request.site_file)
     request.scope.validate(site)
     own.use(own.beside(request.notebooks))
-    choice = _choose(request, site)
-    _validate(request, site, choice)
+    choice = _choose_notebooks(request, site)
+    _validate_request(request, site, choice)
     register_secrets(site)
     digests, terms = _hash_sources(request, site, list(choice.spans))
-    mismatches = [
-        Note.warning(text, at_once=request.mode is Mode.APPLY) for text in anchors.compare(site, request.outputs)
-    ]
+    # An anchor is the hash of an earlier record, kept in the cluster.
+    differences = anchors.compare(site, request.outputs)
+    mismatches = [Note.warning(text, at_once=request.mode is Mode.APPLY) for text in differences]
     return Preparation(
         site=site,
         notebooks=choice.pending,
-        scopes={notebook: _scope(request, notebook, choice.spans[notebook]) for notebook in choice.pending},
+        scopes={notebook: _build_scope(request, notebook, choice.spans[notebook]) for notebook in choice.pending},
         terms=terms,
-        inputs=_inputs(request, site, choice, digests),
-        notes=[*mismatches, *_notes(request, choice)],
+        inputs=_describe_inputs(request, site, choice, digests),
+        notes=[*mismatches, *_collect_notes(request, choice)],
     )
 
 
-def _choose(request: RolloutRequest, site: Site) -> _NotebookChoice:
+def _choose_notebooks(request: RolloutRequest, site: Site) -> _NotebookChoice:
+    """Read the notebooks that the request selects, and sort them into those to run and those that lack a role.
+
+    Chapters that an earlier attempt has completed are in neither group.
+    """
     directory = request.notebooks
     resumed = request.resumed
     if request.operation is not None:
@@ -113,7 +124,12 @@ def _choose(request: RolloutRequest, site: Site) -> _NotebookChoice:
     return _NotebookChoice(spans, unselected, idle, pending)
 
 
-def _validate(request: RolloutRequest, site: Site, choice: _NotebookChoice) -> None:
+def _validate_request(request: RolloutRequest, site: Site, choice: _NotebookChoice) -> None:
+    """Raise ParameterError if the chosen notebooks cannot run as requested.
+
+    This checks the selected chapters and hosts, the names of approved gates, the secrets, and the user's own code. A
+    chapter about a role that no host has is refused only if chapters were named, or if nothing else would run.
+    """
     if request.resumed is None:  # otherwise the first attempt has validated the selection
         is_named = request.chapters is not None
         if choice.idle and (is_named or not choice.pending):
@@ -125,7 +141,10 @@ def _validate(request: RolloutRequest, site: Site, choice: _NotebookChoice) -> N
 
 
 def _hash_sources(request: RolloutRequest, site: Site, selected: Sequence[Notebook]) -> tuple[dict[str, str], Terms]:
-    """Return the hashes for the record and the terms for the kernels. Refuse what differs from a reviewed plan."""
+    """Hash the input files of the run. Return the hashes by name, for the record, and the `Terms` for the kernels.
+
+    Raises ParameterError if the files or the SSH routes differ from those of the reviewed plan.
+    """
     basic = notebooks.sources(request.site_file, selected, request.parameters, site.app_paths)
     paths = basic | notebooks.further_sources(site, selected)
     digests = notebooks.hashes(paths)
@@ -137,12 +156,16 @@ def _hash_sources(request: RolloutRequest, site: Site, selected: Sequence[Notebo
     return digests, Terms.of(site, read_again, notebooks.own_directories(selected))
 
 
-def _scope(request: RolloutRequest, notebook: Notebook, span: Span) -> Scope:
+def _build_scope(request: RolloutRequest, notebook: Notebook, span: Span) -> Scope:
+    """Return the sections and hosts to run in one notebook, adjusted for what an earlier attempt has completed."""
     scope = replace(request.scope, span=span, notebook=notebook.number)
     return request.resumed.scope(scope, notebook.number) if request.resumed else scope
 
 
-def _inputs(request: RolloutRequest, site: Site, choice: _NotebookChoice, digests: Mapping[str, str]) -> dict[str, Any]:
+def _describe_inputs(
+    request: RolloutRequest, site: Site, choice: _NotebookChoice, digests: Mapping[str, str]
+) -> dict[str, Any]:
+    """Return the fields of the journal entry that begins this attempt: its options, file hashes and chapters."""
     inputs: dict[str, Any] = {
         "site_file": str(request.site_file.absolute()),
         "options": request.recorded(),
@@ -166,7 +189,8 @@ def _inputs(request: RolloutRequest, site: Site, choice: _NotebookChoice, digest
     return inputs
 
 
-def _notes(request: RolloutRequest, choice: _NotebookChoice) -> list[str]:
+def _collect_notes(request: RolloutRequest, choice: _NotebookChoice) -> list[str]:
+    """Return the notes to record before the first chapter: those on resuming, or else one per chapter left out."""
     if request.resumed is not None:  # the first attempt has noted the idle chapters
         return [Note.detail(text, at_once=True) for text in request.resumed.notes]
     return [

@@ -1,4 +1,11 @@
-"""What a rollout is asked to do. Options from a command line or a record are converted here, once."""
+"""`RolloutRequest`: everything that one run of chapters, or of an operation, is asked to do.
+
+Options arrive as a mapping, from the command line or from the record of an earlier run. `RolloutRequest.of_options`
+converts them to typed fields, and `RolloutRequest.recorded` converts them back for the journal.
+
+An *attempt* is the first run of a rollout, or one `--resume` of it. A *gate* is an approval that a disruptive change
+needs. A *reviewed plan* is the record of a `plan` that `--plan` names: it approves the gates that it showed.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +36,7 @@ Options = Mapping[str, Any]
 
 
 class Retried(TypedDict):
-    """The `record` of `--retry-failed`, and the parts of it that the retry leaves `unfinished`."""
+    """For `--retry-failed`: the `record` that first failed, and the parts of it that the retry leaves `unfinished`."""
 
     record: str
     unfinished: list[str]
@@ -129,7 +136,11 @@ class RolloutRequest:
         )
 
     def choices(self, chapter: str) -> Choices:
-        """Return what earlier attempts and the reviewed plan have fixed for a chapter. The plan takes precedence."""
+        """Return the values that a chapter must reuse instead of resolving them again, such as the backup `last`.
+
+        `chapter` is its number. The values come from earlier attempts and from the reviewed plan, which takes
+        precedence.
+        """
         fixed: dict[str, str] = {}
         plan_name = ""
         if self.resumed is not None:
@@ -142,7 +153,7 @@ class RolloutRequest:
         return Choices(fixed, plan_name)
 
     def recorded(self) -> dict[str, Any]:
-        """Return the `options` of the journal. `--resume`, `--retry-failed` and `--plan` read them again."""
+        """Return the options as the journal stores them. `--resume`, `--retry-failed` and `--plan` read them again."""
         options: dict[str, Any] = {
             "chapters": self.chapters,
             "yes": self.yes,

@@ -1,9 +1,12 @@
-"""A rollout: the notebooks of the chapters in order, each in its own kernel.
+"""Run a rollout: execute the notebooks of the chapters in order, each in its own Jupyter kernel.
+
+`run` prepares the request, opens the *record* (the directory with the journal and the executed notebooks), runs the
+chapters, and closes the record. This process supervises; the kernels do the work on the hosts and write the journal.
 
 In mode `apply` the rollout ends at the first chapter that fails, because later chapters depend on it. `plan` and
-`verify` run all chapters, several at a time where that is safe (`side_by_side.py`). Outcomes are read from the journal,
-which the kernels write. If a kernel could not report the end of its chapter, because it was killed, timed out or
-exited, the rollout records the end and the reason.
+`verify` run all chapters, several at a time where that is safe (`side_by_side.py`). Outcomes are read from the journal.
+If a kernel could not report the end of its chapter, because it was killed, timed out or exited, the rollout records the
+end and the reason.
 """
 
 from __future__ import annotations
@@ -88,7 +91,10 @@ def run(request: RolloutRequest) -> Finished:
 def rollout(
     site_file: Path, *, parameters: Mapping[str, Any] | None = None, verbose: bool = True, **fields: Any
 ) -> Finished:
-    """Call `run` with the `RolloutRequest` that has these fields. Its paths are read as in a notebook."""
+    """Run a rollout from Python: build a `RolloutRequest` from the arguments, and `run` it.
+
+    In the directory `notebooks/`, `site_file` and `notebooks` may be relative to its parent.
+    """
     if "notebooks" in fields:
         fields["notebooks"] = from_notebook(fields["notebooks"])
     site_file = from_notebook(site_file)
@@ -97,10 +103,12 @@ def rollout(
 
 @dataclass(frozen=True)
 class _Rollout:
-    """A running rollout.
+    """A running rollout: it starts the kernels, answers their questions, and closes the record.
 
-    `beside` has the notebooks that run in `lanes`. Any other one runs alone, after all that come before it.
-    `facts` has what the chapters have read (`shared_facts.py`).
+    recording: the open record and, in an apply, the lock of the cluster.
+    beside: the notebooks that run concurrently, in the threads of `lanes`. Any other runs alone, after all before it.
+    stop: the signals that have arrived, such as Ctrl-C.
+    facts: what chapters have read from the hosts, cached for the other chapters (`shared_facts.py`).
     """
 
     request: RolloutRequest
@@ -117,8 +125,11 @@ class _Rollout:
         return self.recording.directory
 
     @cached_property
-    def _sharing(self) -> set[str]:
-        """The numbers of the chapters that share their facts: those that cannot change a host unnoticed."""
+    def _chapters_sharing_facts(self) -> set[str]:
+        """The numbers of the chapters that may use the cache `facts`: those that cannot change a host unnoticed.
+
+        In an apply, these are the chapters whose code is as shipped with this package.
+        """
         if self.request.operation or self.request.active_checks:
             return set()
         only_reads = self.request.mode is not Mode.APPLY
@@ -126,25 +137,28 @@ class _Rollout:
         return {notebook.number for notebook, nb in notebooks if only_reads or is_shipped(notebook, nb)}
 
     def run(self) -> Finished:
-        """Run the notebooks and close the record, whatever happens."""
+        """Run the notebooks, and return the result. The record is closed whatever happens."""
         try:
             if self.request.on_record is not None:
                 self.request.on_record()
             for note in self.prepared.notes:
                 self.recording.note(note)
-            with self._showing_progress() as listener, self._supervising(listener) as variables:
+            with self._show_progress() as listener, self._serve_kernels(listener) as variables:
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
                 status = self._run_until_stopped(listener, variables)
             self.stop.hold()
             left_out = [] if self.request.operation else note_left_out(self.prepared.site, self.recording)
         finally:
             self.stop.hold()  # closing the record must not be interrupted
-            self._close()
+            self._close_record()
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
 
-    def _close(self) -> None:
-        """Close the record. If that fails, as on a full disk, no briefing follows: show what the journal has."""
+    def _close_record(self) -> None:
+        """Close the record. Raises RecordError if that fails, as on a full disk.
+
+        The usual final report is then not printed, so this first prints the changes and failures from the journal.
+        """
         try:
             self.recording.close()
         except RecordError:
@@ -154,7 +168,8 @@ class _Rollout:
                     self.console.print(text, soft_wrap=True)
             raise
 
-    def _showing_progress(self) -> contextlib.AbstractContextManager[progress.ProgressServer]:
+    def _show_progress(self) -> contextlib.AbstractContextManager[progress.ProgressServer]:
+        """Return a context manager that shows the progress of the run on the console, and yields its server."""
         return progress.shown(
             self.directory / journal.NAME,
             self.console,
@@ -163,13 +178,18 @@ class _Rollout:
             verbose=self.request.verbose,
         )
 
-    def _supervising(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
-        """Answer the questions of the kernels: for their terms, for the lock, for facts, and at gates."""
+    def _serve_kernels(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
+        """Return a context manager that answers the kernels' requests, and yields the variables by which they connect.
+
+        A kernel asks for its `Terms` (approvals and options), for a check of the lock, for cached facts, and for the
+        operator's answer at a gate.
+        """
         person = None
         if self.request.approving.asked and terminal.is_present():
             person = terminal.Terminal(self.console, sys.stdin.fileno(), listener.paused, listener.pulse.beat)
 
-        def terms(chapter: str) -> Terms:
+        def hand_out_terms(chapter: str) -> Terms:
+            """Mark a chapter as started in `lanes`, and return the approvals and options that apply to it."""
             self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
             consent = self.request.approving.consent(chapter)
             if plan := self.request.approving.plan or self.request.earlier_plan:
@@ -179,38 +199,48 @@ class _Rollout:
                 consent=consent,
                 terminal=person is not None,
                 active_checks=self.request.active_checks,
-                shares_facts=chapter in self._sharing,
+                shares_facts=chapter in self._chapters_sharing_facts,
                 rolls_back=self.request.rolls_back,
             )
 
         def is_stopping() -> bool:
             return self.stop.reason() is not None
 
-        return supervising(terms, self.recording.check_lock, person, self.request.choices, self.facts, is_stopping)
+        check_lock = self.recording.check_lock
+        return supervising(hand_out_terms, check_lock, person, self.request.choices, self.facts, is_stopping)
 
     def _run_until_stopped(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> int:
-        """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""
+        """Run the chapters. If a signal, a lost lock or an unexpected error stops them, write that to the journal.
+
+        Returns 128 plus the number of the signal, otherwise 0. Only an unexpected error is raised again.
+        """
         try:
             self._run_chapters(listener, {**variables, progress.VARIABLE: listener.address})
             self.stop.raise_if_requested()
         except Interrupted as interrupted:
-            self._record(event="stopped", reason=str(interrupted), interrupted=True)
+            self._record_event(event="stopped", reason=str(interrupted), interrupted=True)
             return 128 + interrupted.signal
         except (LockHeld, LockUnavailable) as error:
-            self._record(event="stopped", reason=error.message)
+            self._record_event(event="stopped", reason=error.message)
         except Exception as error:  # unexpected: recorded, and shown with its traceback
-            self._record(event="stopped", reason=f"{type(error).__name__}: {error}")
+            self._record_event(event="stopped", reason=f"{type(error).__name__}: {error}")
             raise
         return 0
 
     def _run_chapters(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> None:
+        """Run each notebook in its own kernel, in order. An apply stops after the first chapter that fails.
+
+        The lock is renewed between chapters. Raises Interrupted after a signal, LockHeld and LockUnavailable.
+        """
         notebooks = self.prepared.notebooks
         with (
             contextlib.closing(progress.Channel(listener.address)) as channel,
             contextlib.ExitStack() as stack,
             self.lanes,
         ):
-            kernels = (stack.enter_context(contextlib.closing(self._kernel(item, variables))) for item in notebooks)
+            kernels = (
+                stack.enter_context(contextlib.closing(self._start_kernel(item, variables))) for item in notebooks
+            )
             following = None
             for position, (notebook, nb) in enumerate(notebooks.items()):
                 self.lanes.wait(for_all=notebook not in self.beside)
@@ -225,15 +255,16 @@ class _Rollout:
                     pulse = listener.pulse_of(notebook.number)
                     self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))
                     continue
-                with self.stop.passed_to(kernel if self.request.mode is Mode.APPLY else None):
+                is_apply = self.request.mode is Mode.APPLY
+                with self.stop.passed_to(kernel if is_apply else None):  # that kernel then stops at a safe point
                     outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
-                if notebook.number not in self._sharing:
+                if notebook.number not in self._chapters_sharing_facts:
                     self.facts.empty()
-                if outcome.is_failure and self.request.mode is Mode.APPLY:
+                if outcome.is_failure and is_apply:
                     break
             self.lanes.wait(for_all=True)
 
-    def _kernel(self, notebook: Notebook, variables: Mapping[str, str]) -> NotebookKernel:
+    def _start_kernel(self, notebook: Notebook, variables: Mapping[str, str]) -> NotebookKernel:
         """Start the kernel of a chapter. `variables` are the addresses at which it reaches this process."""
         environment = {**settings.environment(), **variables, record.VARIABLE: str(self.directory.absolute())}
         environment[own.VARIABLE] = str(own.beside(notebook.path.parent))
@@ -243,6 +274,11 @@ class _Rollout:
         return NotebookKernel(KERNEL, environment, str(self.directory / notebook.path.name), self.request.server)
 
     def _run_chapter(self, notebook: Notebook, nb: NotebookNode, kernel: NotebookKernel, pulse: Pulse) -> Outcome:
+        """Execute the notebook `nb` in `kernel`, save it in the record with a banner, and return the chapter's outcome.
+
+        If the kernel did not record the end of the chapter, this does. `pulse` has the signs of life that restart the
+        timeout of a cell. Raises RecordError and Interrupted.
+        """
         output = self.directory / notebook.path.name
         if self.request.resumed is not None:
             self.request.resumed.set_aside(output.name)
@@ -269,28 +305,38 @@ class _Rollout:
             reason = error.message if isinstance(error, RecordError) else str(error)
             raise
         finally:
-            alone = notebook not in self.beside
-            history = History(format=record.FORMAT)  # the entry that names the format lies before this chapter
-            history.extend(entry for entry in entries.read() if alone or entry.get("chapter") == notebook.number)
-            chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
+            chapter = self._read_chapter_history(notebook, entries)
             if not chapter.finished:
-                chapter.set_interruption(None if has_timed_out else self._find_interruption(chapter))
-                self._conclude(chapter, nb.metadata.papermill.get("stopped", reason), is_cut=reason is not None)
+                interruption = None if has_timed_out else self._find_interruption(chapter)
+                chapter.set_interruption(interruption)
+                stopped = nb.metadata.papermill.get("stopped", reason)
+                self._record_chapter_end(chapter, stopped, is_cut=reason is not None)
             _insert_banner(nb, chapter, self.prepared.scopes[notebook].selection())
             files.replace(output, serialize(nb))
         return chapter.outcome
 
+    def _read_chapter_history(self, notebook: Notebook, entries: journal.Tail) -> ChapterHistory:
+        """Consume the new `entries` of the journal, and return the chapter's history; an empty one if it wrote none."""
+        ran_alone = notebook not in self.beside
+        history = History(format=record.FORMAT)  # the entry that names the format lies before this chapter
+        history.extend(entry for entry in entries.read() if ran_alone or entry.get("chapter") == notebook.number)
+        if history.chapters:
+            return history.chapters[-1]
+        return ChapterHistory(notebook.number, notebook.name)
+
     def _find_interruption(self, chapter: ChapterHistory) -> str | None:
-        """Return the request after which an unfinished chapter has stopped cleanly; None if it has not."""
+        """Return why an unfinished chapter stopped cleanly, such as "interrupted by SIGINT"; None if it did not."""
         may_have_changes = self.request.mode is Mode.APPLY and bool(chapter.sections)
         if may_have_changes and not chapter.interruption:  # only its kernel knows whether it reached a safe point
             return None
         return self.stop.reason() or chapter.interruption
 
-    def _conclude(self, chapter: ChapterHistory, stopped: str | None, *, is_cut: bool) -> None:
-        """Record the end of a chapter whose kernel did not do so.
+    def _record_chapter_end(self, chapter: ChapterHistory, stopped: str | None, *, is_cut: bool) -> None:
+        """Set the outcome and reason of a `chapter` whose kernel did not report its end, and write them to the journal.
 
-        `is_cut`: its last cell did not end, so the files of a failed section may not have been taken back.
+        The outcome is `failed` if the error of its last section ended the notebook, otherwise `died`.
+        stopped: why the execution of the notebook stopped, if that is known.
+        is_cut: whether its last cell did not end, so that the files of a failed section may not have been rolled back.
         """
         chapter.conclude()
         last = chapter.last_section
@@ -303,17 +349,19 @@ class _Rollout:
             chapter.reason = chapter.interruption or stopped or unfinished
             if last is not None and last.number and last.outcome is Outcome.DIED:
                 chapter.reason = f"section {last.number}: {chapter.reason}"
-        self._record(
+        interruption = {"interruption": chapter.interruption} if chapter.interruption else {}
+        self._record_event(
             event="chapter_finished",
             chapter=chapter.number,
             section=None,
             title=chapter.title,
             outcome=chapter.outcome,
             reason=chapter.reason,
-            **({"interruption": chapter.interruption} if chapter.interruption else {}),
+            **interruption,
         )
 
-    def _record(self, **event: Any) -> None:
+    def _record_event(self, **event: Any) -> None:
+        """Append an event to the journal, with secrets masked."""
         self.recording.journal.append(redact_data(event))
 
 

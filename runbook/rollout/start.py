@@ -1,6 +1,13 @@
-"""Start a rollout: a first one, the next attempt of one that failed, or one on the hosts that failed.
+"""The ways to start a rollout. Each builds a `RolloutRequest`, runs it to its end, and returns the result.
 
-Options are given by their names on the command line. Those that are missing have the defaults of the command.
+- `start` begins a new rollout.
+- `resume` continues one that failed, in the same record.
+- `retry_failed` begins a new one on the hosts that failed.
+- `apply_plan` applies what a reviewed plan showed.
+
+A *record* is the directory that a run leaves, and its `History` is its parsed journal. Options are given by their names
+on the command line; missing ones have the defaults of the command. The *fork server* is a process that imports this
+package once, so that the Jupyter kernel of each chapter starts quickly.
 """
 
 from __future__ import annotations
@@ -32,8 +39,8 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
 
 
 def launch(request: RolloutRequest) -> Finished:
-    """Call `run.run`, with a new fork server unless the request has one."""
-    with _serving(request) as server:  # it imports at the same time as this process
+    """Run a request to its end, and return the result. Starts and stops a fork server, unless the request has one."""
+    with _provide_fork_server(request) as server:  # it imports at the same time as this process
         from runbook.rollout import run
 
         return run.run(replace(request, server=server))
@@ -50,13 +57,18 @@ def resume(directory: Path, site_file: Path | None, given: Options, *, accept_ch
 def request_to_resume(
     directory: Path, site_file: Path | None, given: Options, *, accept_changes: bool = False
 ) -> RolloutRequest:
-    """Return the request that `resume` runs. Raises the errors of `Resumption.of`."""
+    """Return the request that continues the rollout recorded in `directory`, without running it.
+
+    It has the recorded options without their approvals, and those that are `given`. The reviewed plan of the earlier
+    attempt still limits the changes, unless another plan is given or changed files were accepted. Raises RecordError,
+    and the errors of `Resumption.of`.
+    """
     from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
     from runbook.rollout.resuming.attempts import Resumption
 
-    history = _history(directory)
-    options = {**_inherited(history), **given, "mode": history.mode, "outputs": directory.parent}
-    site_file = site_file or _site_file(history)
+    history = _read_history(directory)
+    options = {**_inherit_options(history), **given, "mode": history.mode, "outputs": directory.parent}
+    site_file = site_file or _find_site_file(history)
     notebooks = Path(options["notebooks"])
     resumed = Resumption.of(directory, site_file, notebooks, accept_changes=accept_changes)
     request = RolloutRequest.of_options(site_file, options, resumed)
@@ -73,10 +85,10 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
     """
     from runbook.rollout.resuming import attempts as resuming
 
-    history = _history(directory)
+    history = _read_history(directory)
     scope = resuming.failed_part(directory, history)
-    options = {**_inherited(history), "mode": history.mode, **scope.options(), **given}
-    request = RolloutRequest.of_options(site_file or _site_file(history), options)
+    options = {**_inherit_options(history), "mode": history.mode, **scope.options(), **given}
+    request = RolloutRequest.of_options(site_file or _find_site_file(history), options)
     # The earlier rollout may have been a retry itself.
     earlier: Retried = history.inputs["retried"] or Retried(record=str(directory), unfinished=[])
     unfinished = [*earlier["unfinished"], *resuming.unfinished(history, request.scope)]
@@ -85,31 +97,36 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
 
 
 def apply_plan(site_file: Path | None, given: Options) -> Finished:
-    """Apply the reviewed plan `given["plan"]`, by default with its own parameter file."""
-    return start(site_file or _site_file(given["plan"].history), given)
+    """Run the apply of the reviewed plan `given["plan"]`. `site_file` defaults to the plan's parameter file."""
+    return start(site_file or _find_site_file(given["plan"].history), given)
 
 
 def operation_of(directory: Path) -> str | None:
     """Return the name of the operation that left a record; None for a rollout of chapters. Raises RecordError."""
-    return _history(directory).operation
+    return _read_history(directory).operation
 
 
 def server_for(options: Options) -> AbstractContextManager[fork_server.ForkServer | None]:
-    """Run the fork server of a run with these options in a `with` block, unless they have one as `server`."""
-    return _serving(RolloutRequest.of_options(Path(), options))  # the server does not depend on the site
+    """Return a context manager that yields the fork server for a run with these options.
+
+    It starts and stops a new server, unless the option `server` has one.
+    """
+    return _provide_fork_server(RolloutRequest.of_options(Path(), options))  # the server does not depend on the site
 
 
-def _serving(request: RolloutRequest) -> AbstractContextManager[fork_server.ForkServer | None]:
+def _provide_fork_server(request: RolloutRequest) -> AbstractContextManager[fork_server.ForkServer | None]:
+    """Return a context manager that yields the request's fork server, or else starts and stops a new one."""
     if request.server is not None:
         return nullcontext(request.server)
-    imports = _imports(request.notebooks, request.operation)
+    imports = _find_notebook_imports(request.notebooks, request.operation)
     return fork_server.started(imports, one_kernel=request.operation is not None)
 
 
-def _imports(directory: Path, operation: str | None) -> list[str]:
-    """Return the names that the notebooks import from this package, for the fork server.
+def _find_notebook_imports(directory: Path, operation: str | None) -> list[str]:
+    """Return what the notebooks in `directory` import from this package, as `module:name`, for the fork server.
 
-    Modules of the user are left to the kernels: they may read the environment, which the server does not have.
+    With `operation`, only its notebook is read; otherwise those of all chapters. Modules of the user are left to the
+    kernels: they may read the environment, which the server does not have.
     """
     paths = [directory / "operations" / f"{operation}.ipynb"] if operation else sorted(directory.glob("[0-9]*.ipynb"))
     text = "".join(path.read_text("utf-8", errors="replace") for path in paths if os.access(path, os.R_OK))
@@ -117,10 +134,10 @@ def _imports(directory: Path, operation: str | None) -> list[str]:
     return list(dict.fromkeys(f"{module}:{name}" for module, name in imports))
 
 
-def _inherited(history: History) -> dict[str, Any]:
+def _inherit_options(history: History) -> dict[str, Any]:
     """Return the options of an earlier rollout without its approvals, which are valid for one attempt.
 
-    Raises RecordError if the record has a mask in place of a part of them.
+    Raises RecordError if a value of `-p` contained a secret: the record has only its mask.
     """
     if MASK in str(history.arguments):
         reason = "a value of -p contained a secret, which the record does not keep"
@@ -128,7 +145,7 @@ def _inherited(history: History) -> dict[str, Any]:
     return {name: value for name, value in history.options.items() if name not in APPROVING and value != ""}
 
 
-def _history(directory: Path) -> History:
+def _read_history(directory: Path) -> History:
     """Return the history of a rollout's record. Raises RecordError if it does not contain the options of a rollout."""
     if not record.is_record(directory):
         raise RecordError(f"{directory}: not a record", "name a directory below outputs/")
@@ -139,8 +156,8 @@ def _history(directory: Path) -> History:
     return history
 
 
-def _site_file(history: History) -> Path:
-    """Return the parameter file of a rollout. Raises RecordError if it is not where it was."""
+def _find_site_file(history: History) -> Path:
+    """Return the path of the parameter file that a recorded rollout used. Raises RecordError if the file is gone."""
     path = Path(history.inputs["site_file"])
     if not path.exists():
         raise RecordError(f"{path}: the parameter file of the rollout is missing", "name the file as SITE")

@@ -1,4 +1,8 @@
-"""What `@section` does when its method is called."""
+"""What happens when a notebook calls a chapter's method that is decorated with `@section`.
+
+`SectionMethod.call` skips the section if it is out of range or already completed. Otherwise it records the section's
+start and end, shows its progress, and adds a diagnosis to a failure.
+"""
 
 from __future__ import annotations
 
@@ -27,29 +31,34 @@ class SectionMethod:
         self._title = title
 
     def mark(self, wrapper: Callable[..., Any]) -> None:
-        """Give `wrapper` the method's name and docstring, and the number by which `--from` and `--to` find it."""
+        """Set on `wrapper` the method's name and docstring, and the number by which `--from` and `--to` find it."""
         update_wrapper(wrapper, self._method)
         setattr(wrapper, outline.ATTRIBUTE, self._number)
 
     def call(self, run: ChapterRun, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
-        """Call the method as a section, and return its result; None if it is skipped, or its error is only shown."""
-        values = self._by_name(args, kwargs)
+        """Call the method with these arguments as a section of `run`, and return its result.
+
+        Returns None if the section is skipped, or fails in a mode that only shows the error. In a chapter that is
+        included in another one, the method runs without a section of its own.
+        """
+        values = self._bind_arguments(args, kwargs)
         number = self._number if isinstance(self._number, str) else self._number(**values)
         title = self._title.format(site=run.chapter.site, **values)
+        # Tells calls with different arguments apart, when a cell is rerun or a rollout is resumed.
         identity = sha256(redact(f"{self._method.__name__}{values!r}").encode())[:12]
 
-        def diagnosed() -> Any:
+        def call_with_diagnosis() -> Any:
             return run.diagnosis.call(number, partial(self._method, run.chapter, *args, **kwargs))
 
         if run.is_included:
-            return diagnosed()
+            return call_with_diagnosis()
         run.refuse_closed()
         if run.itinerary.skip_unless_due(number, title, identity):
             return None
-        return _run_section(run, number, title, identity, diagnosed)
+        return _run_section(run, number, title, identity, call_with_diagnosis)
 
-    def _by_name(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the arguments of a call, with the defaults and without `self`."""
+    def _bind_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the arguments of a call by their names, with the defaults and without `self`."""
         bound = self._signature.bind(None, *args, **kwargs)
         bound.apply_defaults()
         _, *arguments = bound.arguments.items()
@@ -57,19 +66,27 @@ class SectionMethod:
 
 
 def _run_section(run: ChapterRun, number: str, title: str, identity: str, method: Callable[[], Any]) -> Any:
+    """Call `method` inside a recorded section with a live display, and return its result for the notebook to show.
+
+    The first section of a chapter also prefetches the facts that the chapter expects to read. Returns None if the
+    section fails with an error that is only shown.
+    """
     chapter = run.chapter
     with chapter.section(number, title, identity) as section, LiveView(chapter.mode, section.executions) as view:
         is_first = sum(bool(started.number) for started in run.sections.started) == 1
         if is_first:
             run.facts.read_ahead()
-        result = _record_result(title, method) if chapter.is_operation else run.facts.call(method)
+        result = _call_and_record_result(title, method) if chapter.is_operation else run.facts.call(method)
         if chapter.mode is Mode.VERIFY and section.worst is Outcome.FAILED:
             run.diagnosis.report_causes()
         return view.returns(result)
 
 
-def _record_result(title: str, method: Callable[[], Any]) -> Any:
-    """Run a section of an operation, and record what it returns, or the drift that it finds."""
+def _call_and_record_result(title: str, method: Callable[[], Any]) -> Any:
+    """Call the section `method` of an operation, record its result under `title`, and return it.
+
+    If it raises DriftFound, the result of that error is recorded, and the error is raised again.
+    """
     from runbook.records import results  # imports pandas, which some chapters do without
 
     try:

@@ -1,4 +1,9 @@
-"""The start, the events and the end of each section, and what an error in it leads to."""
+"""Record the start, the events and the end of each section of a chapter, and decide what an error in it leads to.
+
+A *section* is a numbered part of a chapter, usually one cell of its notebook. Each run of a section is collected in a
+`SectionHistory`. Events that are emitted here reach the journal through the open chapter. `cache` holds the facts that
+were read from the hosts; closing it makes later steps read the hosts again.
+"""
 
 from __future__ import annotations
 
@@ -48,28 +53,33 @@ class SectionLog:
 
     @contextmanager
     def recording(self, section: SectionHistory, before_raising: Callable[[], None]) -> Iterator[None]:
-        """Record what happens inside as `section`. `Chapter.section` states which errors are raised."""
-        self._start(section)
+        """Record the `with` block as `section`: emit its start, and its end with the outcome.
+
+        DriftFound is shown and suppressed. So is any other error in `plan` and `verify`, except RecordError and
+        ChapterMisused. In `apply` it is raised, after a call of `before_raising`. An interruption is always raised, and
+        no end is recorded for it.
+        """
+        self._start_section(section)
         try:
             yield
         except DriftFound as drift:
             section.error = section.drift = drift.message
-            _show_result(drift)
-            self._end(section, Outcome.DRIFT)
+            _display_error_result(drift)
+            self._end_section(section, Outcome.DRIFT)
         except Exception as error:
             section.error = str(error) or type(error).__name__
-            self._end(section, Outcome.FAILED, failure=failure_parts(error, self._chapter.site, self.started))
+            self._end_section(section, Outcome.FAILED, failure=failure_parts(error, self._chapter.site, self.started))
             if self._chapter.mode is Mode.APPLY or isinstance(error, RecordError | ChapterMisused):
                 before_raising()
                 raise
-            _show(section, error)
+            _show_section_error(section, error)
         except BaseException:  # interrupted, or sys.exit: the section did not reach its end, so none is recorded
             self.running = None
             if self._chapter.mode is Mode.APPLY:
                 before_raising()
             raise
         else:
-            self._end(section, section.worst)
+            self._end_section(section, section.worst)
 
     def add(self, section: SectionHistory, event: events.Event) -> None:
         """Add an event to a section. Hosts emit theirs from several threads."""
@@ -77,13 +87,14 @@ class SectionLog:
             section.add(event)
 
     def note_rollback(self) -> None:
-        """Note that a rollback may take back what the sections so far have changed."""
+        """Remember the sections that have started so far: a rollback may have undone their changes (see `undone`)."""
         self._before_rollback = list(self.started)
 
     def undone(self) -> list[str]:
-        """Return the numbers of the sections that are due again after a rollback, in order.
+        """Return the numbers of the sections that must run again because of the last rollback, in order.
 
-        These are the ones that began a change before it. They must run again in their order: a file, then its restart.
+        These began a change before the rollback, and have not been repeated since. A repetition counts only in the
+        original order: first the section that writes a file, then the one that restarts its daemon.
         """
         earlier = self._before_rollback
         due = last_runs(section for section in earlier if section.begun)
@@ -92,7 +103,8 @@ class SectionLog:
                 del due[0]
         return list(dict.fromkeys(section.name for section in due))
 
-    def _start(self, section: SectionHistory) -> None:
+    def _start_section(self, section: SectionHistory) -> None:
+        """Make `section` the running one, and emit `section_started`. A rerun of a section closes the fact cache."""
         is_rerun = any(earlier.number == section.number and earlier.call == section.call for earlier in self.started)
         if is_rerun:
             cache.close()
@@ -102,15 +114,22 @@ class SectionLog:
         self._began = time.monotonic()
         events.emit(event="section_started", title=section.title, call=section.call)
 
-    def _end(self, section: SectionHistory, outcome: Outcome, **more: object) -> None:
-        emit_end(section, outcome, time.monotonic() - self._began, **more, **_time_of_readings())
+    def _end_section(self, section: SectionHistory, outcome: Outcome, **more: object) -> None:
+        """Set the outcome of the running section, and emit `section_finished` with `more` fields.
+
+        Afterwards no section is running. A failure closes the fact cache.
+        """
+        emit_end(section, outcome, time.monotonic() - self._began, **more, **_build_read_at_field())
         self.running = None
         if section.outcome.is_failure and self._chapter.mode is not Mode.APPLY:  # an apply has emptied it already
             cache.close()
 
 
 def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: object) -> None:
-    """Record the end of a section. Its outcome is the worse of `outcome` and that of its events."""
+    """Set the duration and the outcome of `section`, and emit `section_finished` with `more` fields.
+
+    The outcome is the worse of `outcome` and that of the section's events.
+    """
     section.seconds = seconds
     section.outcome = outcomes.worst((section.worst, outcome))
     omissions = {"omissions": section.omissions} if section.omissions else {}
@@ -126,22 +145,23 @@ def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: 
     )
 
 
-def _time_of_readings() -> dict[str, str]:
-    """Return the field `read_at` of a section that used the cache: the time of its oldest fact."""
+def _build_read_at_field() -> dict[str, str]:
+    """Return the event field `read_at`: when the oldest cached fact that the section used was read. Empty if none."""
     if not cache.used:
         return {}
     oldest = datetime.fromtimestamp(min(cache.used), UTC)
     return {"read_at": oldest.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
-def _show(section: SectionHistory, error: Exception) -> None:
+def _show_section_error(section: SectionHistory, error: Exception) -> None:
     """Show the error of a failed section without ending the notebook. An unexpected error gets its traceback."""
-    _show_result(error)
+    _display_error_result(error)
     lines = [str(error)] if isinstance(error, RunbookError) else traceback.format_exception(error)
     print(f"section {section.number} failed: {''.join(lines).rstrip()}", file=sys.stderr, flush=True)
 
 
-def _show_result(error: Exception) -> None:
+def _display_error_result(error: Exception) -> None:
+    """Display in the notebook the `result` that an error carries, unless it has none or it was displayed before."""
     result = getattr(error, "result", None)
     if result is not None and not getattr(error, "displayed", False):
         display(result)

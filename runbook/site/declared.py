@@ -1,4 +1,10 @@
-"""The settings that a parameter file declares for a daemon under its own names: `flags` and `settings`."""
+"""The types of `flags` and `settings` in a parameter file: a daemon's settings, under the daemon's own names.
+
+    zookeeper:
+      settings: {maxClientCnxns: 100}
+
+A site declares them for all hosts with the daemon, and a host may override them (`DECLARED_IN`).
+"""
 
 from __future__ import annotations
 
@@ -20,14 +26,17 @@ DECLARED_IN: Mapping[DaemonRole, tuple[str, str]] = {
 """The field with the settings of each daemon: that of the site, and that of a host."""
 
 
-def _as_text(value: object) -> object:
+def _convert_to_text(value: object) -> object:
+    """Return a YAML boolean or number as the text that a daemon reads. Return any other value unchanged."""
     if isinstance(value, bool):
         return "true" if value else "false"
-    return str(value) if isinstance(value, int | float) else value
+    if isinstance(value, int | float):
+        return str(value)
+    return value
 
 
 SettingText = Annotated[
-    str | None, BeforeValidator(_as_text), WithJsonSchema({"type": ["string", "number", "boolean", "null"]})
+    str | None, BeforeValidator(_convert_to_text), WithJsonSchema({"type": ["string", "number", "boolean", "null"]})
 ]
 """A value as the daemon reads it. A switch is `true` or `false`. None: the setting must not be set."""
 

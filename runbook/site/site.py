@@ -1,4 +1,13 @@
-"""`Site`: the validated parameters of one cluster, and what can be checked about them without its hosts."""
+"""`Site`: the validated parameters of one cluster, and what can be checked about them without its hosts.
+
+    site = Site.load("parameters/lab.yml")
+    site.having("zookeeper")  # the hosts with that role
+
+A *problem* is something wrong in a parameter file, with its line and a hint. A *location* is the path to a value in the
+file, such as `("hosts", 0, "name")`. A value that fails validation is *refused*. Loading goes on after that, so that
+one ParameterError reports all problems. While it does, the `ParameterFile` collects the problems and the refused
+locations.
+"""
 
 from __future__ import annotations
 
@@ -72,14 +81,15 @@ class Site(overrides.OverridableSite):
         ParameterError like `load`.
         """
         file = parse(text, path)
-        if isinstance(hosts := file.data.get("hosts"), list) and len(hosts) > MOST_HOSTS:
+        hosts = file.data.get("hosts")
+        if isinstance(hosts, list) and len(hosts) > MOST_HOSTS:
             message = f"{len(hosts):,} hosts, and the limit is {MOST_HOSTS:,}"
             raise ParameterError([file.problem("hosts", message, "list the hosts of one cluster")])
         try:
             site = cls.model_validate(file.data, context=file)
         except ValidationError as error:
             record_errors(error, file)
-            site = cls._without_refused(file)
+            site = cls._build_partial_site(file)
         checked = (overrides.checked(host, location, file) for location, host in rules.located_hosts(site, file))
         site = site.model_copy(update={"hosts": tuple(checked)})
         declared = apps_of(site, file)
@@ -88,46 +98,54 @@ class Site(overrides.OverridableSite):
             file.problems += [file.problem(*item) for item in mysql_additions.obstacles(mysql, site.improvements)]
         if problems := {*file.problems, *declared.problems, *rules.violations(site, file)}:
             raise ParameterError(problems)
-        return site.model_copy(update={"mysql": mysql})._completed(file, declared)
+        return site.model_copy(update={"mysql": mysql})._fill_derived_values(file, declared)
 
     @model_validator(mode="before")
     @classmethod
-    def _only_from_a_file(cls, data: Any, info: ValidationInfo) -> Any:
+    def _require_parameter_file(cls, data: Any, info: ValidationInfo) -> Any:
+        """Raise TypeError if a site is constructed directly instead of parsed from a file. Return `data` unchanged."""
         if not isinstance(info.context, ParameterFile):
             raise TypeError("create a Site with Site.load or Site.parse")
         return data
 
     @classmethod
-    def _without_refused(cls, file: ParameterFile) -> Self:
-        """Return a site for checking the rules, in which refused fields have their defaults.
+    def _build_partial_site(cls, file: ParameterFile) -> Self:
+        """Return a site of the valid parts of an invalid file, so that the remaining rules can still be checked.
 
-        Each section and each host is validated separately, without its refused fields. If a required field is then
-        missing, the whole section or host is refused.
+        Each section and each host is validated separately, with defaults for its refused fields. If a required field is
+        then missing, the whole section or host is left out, and added to `file.refused`.
         """
         around = {location[:length] for location in file.refused for length in range(len(location))}
 
-        def valid(kind: Any, location: Location, data: Any) -> Any:
+        def validate_part(kind: Any, location: Location, data: Any) -> Any:
+            """Return `data` as a `kind`. If it is invalid, add `location` to `file.refused` and return None."""
+            accepted = _drop_refused_values(data, location, file.refused, around)
             try:
-                return TypeAdapter(kind).validate_python(_accepted(data, location, file.refused, around), context=file)
+                return TypeAdapter(kind).validate_python(accepted, context=file)
             except ValidationError:
                 file.refused.add(location)
                 return None
 
-        sections = {
-            name: valid(field.rebuild_annotation(), (name,), file.data[name])
-            for name, field in cls.model_fields.items()
-            if name != "hosts" and file.data.get(name) is not None and (name,) not in file.refused
-        }
+        sections = {}
+        for name, field in cls.model_fields.items():
+            if name == "hosts" or file.data.get(name) is None or (name,) in file.refused:
+                continue
+            sections[name] = validate_part(field.rebuild_annotation(), (name,), file.data[name])
         data = file.data.get("hosts")
         items = enumerate(data if isinstance(data, list) else [])
-        hosts = [valid(HostParameters, ("hosts", position), item) for position, item in items]
+        hosts = [validate_part(HostParameters, ("hosts", position), item) for position, item in items]
         sections["hosts"] = tuple(filter(None, hosts))
         return cls.model_construct(**{name: value for name, value in sections.items() if value is not None})
 
-    def _completed(self, file: ParameterFile, declared: DeclaredApps) -> Site:
-        """Return a copy with complete `ssh`, `slave` and `myid` for each host, and with all apps in `apps`."""
+    def _fill_derived_values(self, file: ParameterFile, declared: DeclaredApps) -> Site:
+        """Return a copy of the site with everything that is derived from the file.
+
+        Each host gets its complete `ssh` and `slave`, its ZooKeeper `myid`, and its route from `ssh.config`. The site
+        gets all `declared` apps, and the files of the directory `software`. Values that look like secrets are
+        registered, so that this process masks them from now on.
+        """
         myids = dict(zip((host.name for host in self.having("zookeeper")), self.member_ids, strict=True))
-        hosts = tuple(self._completed_host(host, myids.get(host.name)) for host in self.hosts)
+        hosts = tuple(self._fill_host_defaults(host, myids.get(host.name)) for host in self.hosts)
         if any(host.ssh.config for host in hosts):
             from runbook.site.ssh_resolution import routes
 
@@ -147,7 +165,8 @@ class Site(overrides.OverridableSite):
             guess.register()
         return site
 
-    def _completed_host(self, host: HostParameters, myid: int | None) -> HostParameters:
+    def _fill_host_defaults(self, host: HostParameters, myid: int | None) -> HostParameters:
+        """Return a copy of `host` with `myid`, and with the site's `ssh` and `slave` values where it sets none."""
         own = {name: getattr(host.ssh, name) for name in host.ssh.model_fields_set}
         slave = HostSlaveParameters(
             cpus=host.slave.cpus or self.mesos.slave.cpus,
@@ -178,8 +197,12 @@ class Site(overrides.OverridableSite):
         return self._file.problem(field, message, hint)
 
     def lacking(self, chapter: str, roles: Iterable[Role]) -> list[Problem]:
-        """Return a problem for each role of a chapter that no host has, or for chapter 6 without MySQL's image."""
-        hint, needed = "give the role to a host, or leave the chapter out (--chapters)", list(roles)
+        """Return why the chapter with this number cannot run on the site; an empty list if it can.
+
+        There is a problem for each of its `roles` that no host has. Chapter 6 also needs the image of MySQL.
+        """
+        hint = "give the role to a host, or leave the chapter out (--chapters)"
+        needed = list(roles)
         problems = [
             self._file.problem("hosts", f"no host has the role {role}, which chapter {chapter} is about", hint)
             for role in needed
@@ -199,9 +222,10 @@ class Site(overrides.OverridableSite):
         return sorted([*self.without_effect(), *guesses, *self._unwritable.values()])
 
     def refusal_to_write(self, location: Location) -> StepFailed | None:
-        """Return the error of a step that would write a value of the file to a host; None if it may.
+        """Return the error for a step to raise if the value at `location` must not be written to a host; else None.
 
-        A value that violates a `rules.later_rule` loads, and may stay where a host has it already.
+        A value that violates a `rules.later_rule` does not keep the file from loading, and may stay on a host that has
+        it already.
         """
         problem = self._unwritable.get(location)
         if problem is None:
@@ -254,13 +278,14 @@ class Site(overrides.OverridableSite):
 
     def image(self, name: str) -> ImageParameters:
         """Return the image that is declared as `name` under `images`. Raises ParameterError if there is none."""
-        return self._declared("images", self.images, name)
+        return self._get_upload("images", self.images, name)
 
     def artifact(self, name: str) -> ArtifactParameters:
         """Return the artifact that is declared as `name` under `artifacts`. Raises ParameterError if there is none."""
-        return self._declared("artifacts", self.artifacts, name)
+        return self._get_upload("artifacts", self.artifacts, name)
 
-    def _declared(self, section: str, declared: Mapping[str, Upload], name: str) -> Upload:
+    def _get_upload(self, section: str, declared: Mapping[str, Upload], name: str) -> Upload:
+        """Return the image or artifact `declared[name]`. Raises ParameterError, at `section`, if there is none."""
         if name not in declared:
             raise ParameterError([self._file.problem(section, *files.undeclared(section, declared, name))])
         return declared[name]
@@ -292,21 +317,25 @@ class Site(overrides.OverridableSite):
         """
         problems: list[Problem] = []
         for location, reference in secrets.located_references(self.model_dump()):
-            if not self._needs_secret(location, chapters):
+            if not self._is_secret_needed(location, chapters):
                 continue
             try:
-                (reference.resolve_login if location[1:] in _LOGINS else reference.resolve)()
+                if location[1:] in _LOGINS:
+                    reference.resolve_login()
+                else:
+                    reference.resolve()
             except SecretError as error:
-                problems.append(self._problem(location, error.message, error.hint or ""))
+                problems.append(self._locate_problem(location, error.message, error.hint or ""))
         return sorted(problems)
 
-    def _problem(self, location: Location, message: str, hint: str) -> Problem:
-        """Return a problem with a value of the site, in the file that has the value."""
+    def _locate_problem(self, location: Location, message: str, hint: str) -> Problem:
+        """Return a problem at the line of a value: in the app's own file for an app, else in the parameter file."""
         if location[0] == "apps" and (app := self._apps.declarations.get(str(location[1]))):
             return app.file.problem((*app.location, *location[2:]), message, hint)
         return self._file.problem(location, message, hint)
 
-    def _needs_secret(self, location: Location, chapters: Collection[str] | None) -> bool:
+    def _is_secret_needed(self, location: Location, chapters: Collection[str] | None) -> bool:
+        """Return whether the secret at `location` must be resolvable to run these chapters (None: all of the site)."""
         section = location[0]
         if section == "hosts" and location not in self._file.lines:
             return False  # inherited from `ssh` of the site, where it is checked
@@ -315,8 +344,9 @@ class Site(overrides.OverridableSite):
         needed_by, roles = _SECRETS[section]
         if chapters is not None:
             return not needed_by.isdisjoint(chapters)
-        # A site without an image of MySQL does not run MySQL.
-        return all(map(self.having, roles)) and (section != "mysql" or self.mysql.image in self.images)
+        if section == "mysql" and self.mysql.image not in self.images:
+            return False  # a site without an image of MySQL does not run MySQL
+        return all(self.having(role) for role in roles)
 
     def check_secrets(self, chapters: Collection[str] | None = None) -> None:
         """Raise ParameterError with all `missing_secrets(chapters)`, if there are any."""
@@ -381,8 +411,8 @@ class Site(overrides.OverridableSite):
         return json.dumps(self.masked(), ensure_ascii=False, indent=2, sort_keys=True)
 
 
-def _accepted(data: Any, location: Location, refused: set[Location], around: set[Location]) -> Any:
-    """Return `data`, found at `location`, without refused values and without lists that contain a refused value.
+def _drop_refused_values(data: Any, location: Location, refused: set[Location], around: set[Location]) -> Any:
+    """Return a copy of `data`, the value at `location`, without refused values and without lists that contain one.
 
     `around` has the locations that contain a refused value.
     """
@@ -393,7 +423,7 @@ def _accepted(data: Any, location: Location, refused: set[Location], around: set
         return place not in refused and not (isinstance(value, list) and place in around)
 
     return {
-        key: _accepted(value, (*location, key), refused, around)
+        key: _drop_refused_values(value, (*location, key), refused, around)
         for key, value in data.items()
         if is_accepted((*location, key), value)
     }
@@ -405,10 +435,8 @@ def with_absolute_references(app: AppDefinition, directory: Path) -> AppDefiniti
     if not isinstance(environment, dict):
         return app
     names = secrets.names_of_secrets(app)
-    absolute: dict[str, JsonValue] = {
-        name: {"secret": SecretReference(value["secret"]).within(directory)}
-        if secrets.is_reference(value, names)
-        else value
-        for name, value in environment.items()
-    }
+    absolute: dict[str, JsonValue] = dict(environment)
+    for name, value in environment.items():
+        if secrets.is_reference(value, names):
+            absolute[name] = {"secret": SecretReference(value["secret"]).within(directory)}
     return {**app, "env": absolute}

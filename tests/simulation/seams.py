@@ -317,5 +317,5 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(SectionDiagnosis, "report_causes", _ignore)
         patch.setattr(mesos, "display", _ignore)
         patch.setattr(sections, "display", _ignore)
-        patch.setattr(sections, "_show", _raise_unexpected)
+        patch.setattr(sections, "_show_section_error", _raise_unexpected)
         yield patch

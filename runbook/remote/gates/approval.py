@@ -1,8 +1,12 @@
 """Gates: approvals before disruptive changes.
 
+A *gate* has a name, such as `interrupt-tasks`. Before such a change, an apply calls `Approval.ask`, which returns or
+raises GateRefused. A plan calls `Approval.foresee` instead, which only records the question.
+
 A gate is approved by an option of the command, by an approval in the parameters, or by a person at a terminal or in a
 notebook. If no one can answer, the gate is refused, and the change is not made. Each answer is recorded with the
-question, the table shown, and the SHA-256 of both. An approval is valid for that plan alone.
+question, the table shown, and the SHA-256 of both, which is called the request's `plan`. An approval is valid for that
+question and table alone.
 """
 
 from __future__ import annotations
@@ -42,15 +46,18 @@ Plan = TypeVar("Plan")
 
 @dataclass(frozen=True)
 class Approval:
-    """How gates are approved: all of them with `yes`, those that `consent` or `approvals` cover, others by a person.
+    """The rules and the means by which the gates of one run are approved.
 
-    With `require_reason` an approval counts only if it has a reason, which `yes` does not give. The gates in
-    `two_persons` also need a second person: `second` waits for one, and returns the name or None. `terminal`
-    asks the person at the terminal, if there is one; its second argument is `require_reason`. If all gates of
-    the runbook need two persons, so does every other gate, except those in `one_person`.
-
-    For the cost of a gate: `count_tasks` returns the number of tasks by app, and `is_redundant` is whether every
-    service keeps its quorum during a rolling restart.
+    yes: `--yes`, which approves all gates.
+    consent: what `--approve` and a reviewed plan (`--plan`) approve in advance.
+    approvals: the approvals in the parameter file.
+    terminal: asks the person at the terminal, if there is one. Its second argument is `require_reason`.
+    require_reason: an approval counts only if it has a reason, which `yes` does not give.
+    two_persons: the gates that also need a second person. If these are all gates of the runbook, any other gate needs
+    one too, except those in `one_person`.
+    second: waits for the second person, and returns the name or None.
+    count_tasks: returns the number of tasks by app, for the cost shown at a gate.
+    is_redundant: whether every service keeps its quorum during a rolling restart.
     """
 
     yes: bool = False
@@ -66,7 +73,7 @@ class Approval:
 
     @classmethod
     def of(cls, site: Site, yes: bool = False) -> Approval:
-        """Return the rules of a site."""
+        """Return the approval rules that the parameters of a site set."""
         two_persons = frozenset(gate for gate, count in site.approvers.items() if count > 1)
         one_person = frozenset(site.approvers) - two_persons
         is_redundant = not any(0 < len(site.having(role)) < least for role, least in _REDUNDANT.items())
@@ -76,17 +83,20 @@ class Approval:
 
     def needs_two(self, gate: str) -> bool:
         """Return whether a second person must approve a gate, because of its own rule or that of a lesser gate."""
-        return any(map(self._is_set_to_two, GateRequest(gate, "").gates))
+        return any(map(self._has_two_person_rule, GateRequest(gate, "").gates))
 
-    def _is_set_to_two(self, gate: str) -> bool:
-        return gate in self.two_persons or (self.two_persons.issuperset(GATES) and gate not in self.one_person)
+    def _has_two_person_rule(self, gate: str) -> bool:
+        """Return whether the site demands two approvers for this gate itself, regardless of the gates it covers."""
+        if gate in self.two_persons:
+            return True
+        return self.two_persons.issuperset(GATES) and gate not in self.one_person
 
     def require(self, request: GateRequest) -> GateAnswer:
-        """`ask` for approval of a request."""
+        """Call `ask` with the fields of a request: record and return the answer, or raise GateRefused."""
         return self.ask(request.name, request.question, request.evidence, request.covers, request.diffs, request.cost)
 
     def expect(self, request: GateRequest) -> None:
-        """`foresee` a request."""
+        """Call `foresee` with the fields of a request: record that the apply will ask it."""
         self.foresee(request.name, request.question, request.evidence, request.covers, request.diffs, request.cost)
 
     def ask(
@@ -98,14 +108,14 @@ class Approval:
         diffs: DiffHashes = frozenset(),
         cost: GateCost | None = None,
     ) -> GateAnswer:
-        """Ask for approval of the gate `name`, and return the answer.
+        """Ask for approval of the gate `name`, record the answer, and return it. This may wait for a person.
 
         `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. For
         `covers`, `diffs` and `cost` see `GateRequest`. Raises GateRefused if the gate is not approved.
         """
         require_fresh_facts()
-        request = self._with_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
-        answer = self._answer(request)
+        request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
+        answer = self._obtain_answer(request)
         second, problem = None, None
         if answer.approved and any(map(self.needs_two, request.gates)):
             try:
@@ -116,9 +126,9 @@ class Approval:
                 "no second person signed the plan", "rerun, and have a second person sign it"
             )
             answer = replace(answer, approved=second is not None)
-        self._record(request, answer, second)
+        self._record_answer(request, answer, second)
         if not answer.approved:
-            raise self._refusal(request, problem).with_parts(_not_approved(request), gate=name)
+            raise self._build_refusal(request, problem).with_parts(_format_not_approved(request), gate=name)
         return answer
 
     def foresee(
@@ -130,8 +140,15 @@ class Approval:
         diffs: DiffHashes = frozenset(),
         cost: GateCost | None = None,
     ) -> None:
-        """Record in a plan that its apply will `ask` this."""
-        request = self._with_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
+        """Record in a plan that its apply will `ask` this, as a `gate_expected` event. Nobody is asked."""
+        request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
+        optional: dict[str, object] = {}
+        if diffs:
+            optional["diffs"] = sorted(map(list, diffs))
+        if self.is_redundant and ROLLING.issuperset(request.gates):
+            optional["rolling"] = True
+        if any(map(self.needs_two, request.gates)):
+            optional["approvers"] = 2
         emit(
             event="gate_expected",
             name=request.name,
@@ -141,15 +158,13 @@ class Approval:
             hosts=request.hosts,
             plan=request.plan,
             table=request.rows,  # all of them: this entry may approve them
-            **_covered(request),
+            **_build_covers_field(request),
             **request.recorded_cost,
-            **({"diffs": sorted(map(list, diffs))} if diffs else {}),
-            **({"rolling": True} if self.is_redundant and ROLLING.issuperset(request.gates) else {}),
-            **({"approvers": 2} if any(map(self.needs_two, request.gates)) else {}),
+            **optional,
         )
 
     def agree(self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
-        """Return a result of `plan` that is current and, in apply mode, approved at the gates that `requests` names.
+        """Call `plan`, get approval at the gates that `requests` returns for its result, and return the result.
 
         `plan` is called again after the answers, which may have taken long, and what differs then is asked again. In
         plan mode the gates are only recorded. Raises GateRefused, and StepFailed if the plan keeps changing.
@@ -157,7 +172,8 @@ class Approval:
         approved: set[str] = set()
         unapproved: list[GateRequest] = []
 
-        def has_asked(current: Plan) -> bool:
+        def ask_unapproved(current: Plan) -> bool:
+            """Ask at the gates that are not approved yet, and return whether there were any. A plan only records."""
             nonlocal unapproved
             unapproved = [request for request in requests(current) if not request.consequences <= approved]
             for request in unapproved:
@@ -168,26 +184,42 @@ class Approval:
                     approved.update(request.consequences)
             return mode is Mode.APPLY and bool(unapproved)
 
-        with cleared(lambda _: plan(), {"approval": has_asked}, lambda: unapproved[0].question) as current:
+        with cleared(lambda _: plan(), {"approval": ask_unapproved}, lambda: unapproved[0].question) as current:
             return current
 
     def beyond_plan(self, changes: Iterable[ProposedChange]) -> list[GateRequest]:
-        """Return the question about the changes that exceed the reviewed plan, if there is a plan and any does."""
+        """Return a list with one request, for the changes that exceed the reviewed plan.
+
+        The list is empty if no change does, or if there is no such plan.
+        """
         return self.consent.limit.requests(changes) if self.consent.limit else []
 
     def making(self, changes: Sequence[ProposedChange]) -> AbstractContextManager[None]:
-        """Return the context in which to make changes that have passed their gates (`PlanLimit.making`)."""
+        """Return a context manager in which to make approved changes.
+
+        With a reviewed plan, it records their effects in the journal (`PlanLimit.making`). Otherwise it does nothing.
+        """
         return self.consent.limit.making(changes) if self.consent.limit else nullcontext()
 
-    def _with_totals(self, request: GateRequest) -> GateRequest:
+    def _add_task_totals(self, request: GateRequest) -> GateRequest:
+        """Return the request with each app's total number of tasks in its cost, if the cost affects only a share.
+
+        The totals come from `count_tasks`. Any other request is returned as it is.
+        """
         if not any(app.is_share for app in request.shown_cost.apps):
             return request
         return replace(request, cost=request.shown_cost.among(self.count_tasks()))
 
-    def _answer(self, request: GateRequest) -> GateAnswer:
+    def _obtain_answer(self, request: GateRequest) -> GateAnswer:
+        """Return the first answer that counts, and wait for a person if none was given in advance.
+
+        The order is `--yes`, `consent`, the approvals in the parameters, a person in the notebook, and a person at the
+        terminal. If nobody can be asked, the answer is a refusal.
+        """
         if self.yes and not self.require_reason:
             return GateAnswer(True, "--yes", self.consent.reason)
-        if (answer := self.consent.answer(request)) and (answer.reason or not self.require_reason):
+        answer = self.consent.answer(request)
+        if answer and (answer.reason or not self.require_reason):
             return answer
         for approval in self.approvals:
             if approval.gate == request.name and mismatch(approval, request) is None:
@@ -198,10 +230,18 @@ class Approval:
             text = f"waiting for an answer at the gate {request.name}"
             emit_progress(text)
             return ask_person(request, self.require_reason, BUTTON_DEADLINE)
-        return self.terminal(request, self.require_reason) if self.terminal else GateAnswer(False)
+        if self.terminal:
+            return self.terminal(request, self.require_reason)
+        return GateAnswer(False)
 
     @staticmethod
-    def _record(request: GateRequest, answer: GateAnswer, second: str | None) -> None:
+    def _record_answer(request: GateRequest, answer: GateAnswer, second: str | None) -> None:
+        """Emit the `gate` event for the journal. `second` is the name of the second approver, if there was one."""
+        optional: dict[str, object] = {}
+        if len(request.rows) > RECORDED:
+            optional["rows"] = len(request.rows)
+        if second is not None:
+            optional["second"] = second
         emit(
             event="gate",
             name=request.name,
@@ -213,19 +253,24 @@ class Approval:
             hosts=request.hosts,
             plan=request.plan,
             table=request.rows[:RECORDED],
-            **({"rows": len(request.rows)} if len(request.rows) > RECORDED else {}),
-            **({} if second is None else {"second": second}),
-            **_covered(request),
+            **optional,
+            **_build_covers_field(request),
             **request.recorded_cost,
         )
 
-    def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
-        lines = [_not_approved(request)]
+    def _build_refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
+        """Return the error for a gate that was not approved, with the reasons and a hint on how to approve it.
+
+        `problem` is why a required second person did not sign.
+        """
+        lines = [_format_not_approved(request)]
         if problem is not None:
-            if not self._is_set_to_two(request.name):
-                lines.append(f"the change also falls under {', '.join(filter(self._is_set_to_two, request.gates))}")
+            if not self._has_two_person_rule(request.name):
+                lines.append(
+                    f"the change also falls under {', '.join(filter(self._has_two_person_rule, request.gates))}"
+                )
             return GateRefused("\n".join([*lines, f"this gate needs two persons: {problem.message}"]), problem.hint)
-        lines += self._ignored(request)
+        lines += self._explain_ignored_approvals(request)
         if is_interactive():
             return GateRefused("\n".join(lines), "the change was not made; run the cell again to be asked again")
         lines.append(f"plan: {request.plan}")
@@ -238,8 +283,8 @@ class Approval:
             hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"
         return GateRefused("\n".join(lines), f"{hint} if you accept the consequences")
 
-    def _ignored(self, request: GateRequest) -> Iterable[str]:
-        """Return why approvals that were given in advance do not count."""
+    def _explain_ignored_approvals(self, request: GateRequest) -> Iterable[str]:
+        """For a refused request, yield why each approval that was given in advance does not count."""
         if self.yes and self.require_reason:
             yield "--yes does not count: the site requires a reason for each approval"
         if answer := self.consent.answer(request):
@@ -255,11 +300,13 @@ class Approval:
                 yield f"the approval in the parameters does not count: {why}"
 
 
-def _not_approved(request: GateRequest) -> str:
+def _format_not_approved(request: GateRequest) -> str:
+    """Return the start of the message for a refused gate: its name, its question and its cost."""
     return f"gate '{request.name}' was not approved: {request.text}"
 
 
-def _covered(request: GateRequest) -> dict[str, list[str]]:
+def _build_covers_field(request: GateRequest) -> dict[str, list[str]]:
+    """Return the event field `covers`, with the other gates that an approval includes. Empty if there are none."""
     _, *covered = request.gates
     return {"covers": covered} if covered else {}
 

@@ -1,4 +1,9 @@
-"""The question at a gate, and its answer."""
+"""The question at a gate, and its answer.
+
+A *gate* is a named approval that a disruptive change needs, such as `interrupt-tasks`. A `GateRequest` has the
+question, and a table of what the change affects. Its hashes (`plan`, `consequences`, `diffs`) tie an approval to
+exactly what was shown. `approval.py` decides the `GateAnswer`.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,7 @@ class GateRequest:
 
     covers: other gates that apply to the change, and that this approval includes.
     diffs: what the change writes, which a reviewed plan must have shown.
-    cost: the same for people, if the table alone does not show the apps. It is not hashed.
+    cost: a summary of the effects for people, if the table alone does not show the apps. It is not hashed.
     """
 
     name: str
@@ -48,6 +53,7 @@ class GateRequest:
     cost: GateCost | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
+        """Mask secrets in the question. The class is frozen, so a plain assignment would fail."""
         object.__setattr__(self, "question", mask_message(self.question))
 
     @property
@@ -65,12 +71,12 @@ class GateRequest:
 
     @cached_property
     def shown_cost(self) -> GateCost:
-        """What people read in place of the table."""
+        """The summary that people read in place of the table: `cost`, or else one made from the table."""
         return self.cost or GateCost.of(self.question, self.rows)
 
     @property
     def recorded_cost(self) -> dict[str, Any]:
-        """The field that `GateCost.recorded` reads, unless the table is enough for it."""
+        """The field `cost` for the gate's journal entry. Empty if readers can derive it from the table."""
         return {"cost": asdict(self.cost)} if self.cost else {}
 
     @property
@@ -86,28 +92,33 @@ class GateRequest:
     @cached_property
     def plan(self) -> str:
         """The SHA-256 of question and table, as JSON in UTF-8 with sorted keys and without blanks."""
-        return _digest({"question": self.question, "table": self.rows})
+        return _hash_json({"question": self.question, "table": self.rows})
 
     @cached_property
     def consequences(self) -> frozenset[str]:
-        """Hashes of what an approval accepts: of the gate with its plan or, for steps on hosts, with each row.
+        """The hashes of what an approval accepts. Each includes the name of the gate.
 
-        A plan shows the changes of all hosts at once, while an apply may ask for them wave by wave.
+        A table of steps on hosts has one hash per row, because a plan shows the changes of all hosts at once, while an
+        apply may ask for a few at a time. Any other request has a single hash, of its question and table.
         """
-        of_steps = bool(self.rows) and tuple(self.rows[0]) == STEP_COLUMNS
-        return frozenset(_digest([self.name, part]) for part in (self.rows if of_steps else [self.plan]))
+        is_table_of_steps = bool(self.rows) and tuple(self.rows[0]) == STEP_COLUMNS
+        if is_table_of_steps:
+            return frozenset(_hash_json([self.name, row]) for row in self.rows)
+        return frozenset({_hash_json([self.name, self.plan])})
 
 
 def diff_hashes(step: Iterable[str], texts: Iterable[str]) -> DiffHashes:
-    """Return the hashes of the `texts` that a step writes. `step` identifies it, as by host, label and consequence.
+    """Return a pair of hashes, of the step and of the text, for each of the `texts` that a step writes.
 
-    Secrets are masked first: they could be guessed from a hash in the record.
+    `step` identifies it, as by host, label and consequence. One more pair, for the empty text, marks the step as known
+    even if it writes nothing. Secrets are masked first: they could be guessed from a hash in the record.
     """
-    key = _digest([mask_message(part) for part in step])[:32]
-    return frozenset((key, _digest(mask_message(text))[:32]) for text in ("", *texts))  # "": known, even without texts
+    key = _hash_json([mask_message(part) for part in step])[:32]
+    return frozenset((key, _hash_json(mask_message(text))[:32]) for text in ("", *texts))
 
 
-def _digest(content: object) -> str:
+def _hash_json(content: object) -> str:
+    """Return the SHA-256 of `content` as compact JSON with sorted keys."""
     return sha256(json.dumps(content, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode())
 
 

@@ -1,12 +1,21 @@
-"""POSIX sh text: quoting, and the framing that joins many pieces into one script.
+"""Build the sh script for one SSH execution, and parse its output.
+
+`compose` joins *pieces*, such as the probes of several steps, into one script. `TranscriptReader` splits the script's
+output into one *frame* per piece, with its standard output, standard error and exit status:
+
+    marker = new_marker()
+    script = compose([Piece("kernel", "uname -r")], marker)
+    reader = TranscriptReader(marker)
+    reader.feed("out", output)  # while the script runs; likewise "err"
+    reader.close().frames["kernel"].out
+
+Each piece is framed by a begin line and an end line with its exit status, on both output streams. These lines contain a
+random word, the *marker*, so that the output of a login profile or of a piece cannot be mistaken for them. After a lost
+connection they show how far the script got. The whole script is one function that is called at the end: a shell that
+received only a part of it runs nothing.
 
 The platform of the document is CentOS 7, whose /bin/sh is bash 4.2. Inside `$( )` it parses `case` only if each pattern
 has both parentheses, `(pattern)`, and it drops null strings in the right side of an expansion such as `${x:+'' y}`.
-
-Each piece of a script is framed by a begin line and an end line with its exit status, on both output streams. These
-lines contain a random word, so that the output of a login profile or of a piece cannot be mistaken for them. After a
-lost connection they show how far the script got. The whole script is one function that is called at the end: a shell
-that received only a part of it runs nothing.
 """
 
 from __future__ import annotations
@@ -45,14 +54,14 @@ _mark "shell $$ ${{BASH_VERSION-}}"
 _main() {{
 {prologue}
 """
-_AT_ONCE = """\
+_STREAMED_PIECE = """\
 ( :
 {text}
 ) </dev/null 9>&-
 _status=$?
 """
 # The text of the piece is in a function, outside `$( )`, because old shells can misparse what is inside `$( )`.
-_AT_ITS_END = """\
+_BUFFERED_PIECE = """\
 _piece() {{ :
 {text}
 }}
@@ -140,7 +149,10 @@ class Transcript:
     broken: str = ""
 
     def lacking(self, pieces: Iterable[Piece]) -> list[str]:
-        """Return the keys of the `pieces` that should have ended but did not."""
+        """Return the keys of the `pieces` whose exit status did not arrive.
+
+        Pieces after a failed one with `must_succeed` are not counted: the script ended there on purpose.
+        """
         lacking = []
         for piece in pieces:
             frame = self.frames.get(piece.key)
@@ -163,7 +175,8 @@ def compose(pieces: Iterable[Piece], marker: str, prologue: str = "") -> str:
     parts = [_PRELUDE.format(marker=marker, prologue=prologue.rstrip("\n")), f"_mark {marks[0]}\n"]
     for piece, following in zip(pieces, marks[1:], strict=True):
         parts.append(piece.setup)
-        parts.append((_AT_ITS_END if piece.short else _AT_ONCE).format(text=piece.text.rstrip("\n")))
+        template = _BUFFERED_PIECE if piece.short else _STREAMED_PIECE
+        parts.append(template.format(text=piece.text.rstrip("\n")))
         if piece.must_succeed:
             parts.append(_STOP_ON_FAILURE.format(key=piece.key))
         parts.append(f'_mark "end {piece.key} $_status" {following}\n')
@@ -184,9 +197,9 @@ class TranscriptReader:
     def __init__(self, marker: str, on_mark: Callable[[str, str], None] | None = None) -> None:
         self._marker = marker
         self._on_mark = on_mark
-        self._rest = {"out": "", "err": ""}
-        self._current: dict[str, str | None] = {"out": None, "err": None}
-        self._kept: dict[tuple[str, str | None], list[str]] = {}
+        self._rest = {"out": "", "err": ""}  # by stream: the text after its last newline
+        self._current: dict[str, str | None] = {"out": None, "err": None}  # by stream: the key of the running piece
+        self._kept: dict[tuple[str, str | None], list[str]] = {}  # lines by stream and key; None: outside any piece
         self._frames: dict[str, Frame] = {}
         self._done: set[str] = set()
         self._pid: int | None = None
@@ -199,26 +212,36 @@ class TranscriptReader:
         return len(self._done) == 2
 
     def feed(self, stream: str, text: str) -> None:
-        """Read more text of `stream`, 'out' or 'err'."""
+        """Parse more text of `stream`, 'out' or 'err'. An incomplete last line is kept for the next call."""
         lines = (self._rest[stream] + text).split("\n")
         self._rest[stream] = lines.pop()
         for line in lines:
-            self._line(stream, line)
+            self._parse_line(stream, line)
 
     def close(self) -> Transcript:
-        """Return the transcript. Text without a newline at its end belongs to the piece that was running."""
+        """End the reading, and return the transcript. An incomplete last line belongs to the piece that was running."""
         for stream, rest in self._rest.items():
-            self._keep(stream, rest)
+            self._store_output(stream, rest)
             self._rest[stream] = ""
         for key, frame in self._frames.items():
-            frame.out, frame.err = ("".join(self._kept.get((stream, key), ())) for stream in ("out", "err"))
-        noise = "".join(line for stream in ("out", "err") for line in self._kept.get((stream, None), ()))
+            frame.out = self._join_output("out", key)
+            frame.err = self._join_output("err", key)
+        noise = self._join_output("out", None) + self._join_output("err", None)
         return Transcript(self._frames, self.done, self._pid, noise, self._shell, self._broken)
 
-    def _line(self, stream: str, line: str) -> None:
+    def _join_output(self, stream: str, key: str | None) -> str:
+        """Return what the piece `key` has printed on a stream; for None, what was printed outside any piece."""
+        return "".join(self._kept.get((stream, key), ()))
+
+    def _parse_line(self, stream: str, line: str) -> None:
+        """Store a line of output or, if it begins with the marker, update the state of the frames.
+
+        A marker line names the shell, begins or ends a piece, or ends the script. The first one in a wrong place is
+        remembered as `broken`. A begin or end on standard output is also passed to `on_mark`.
+        """
         words = line.split(" ")
         if words[0] != self._marker or len(words) < 2:
-            self._keep(stream, line + "\n")
+            self._store_output(stream, line + "\n")
             return
         current = self._current[stream]
         match words[1:]:
@@ -243,7 +266,8 @@ class TranscriptReader:
         if self._on_mark and stream == "out" and words[1] in ("begin", "end"):
             self._on_mark(words[1], words[2])
 
-    def _keep(self, stream: str, text: str) -> None:
+    def _store_output(self, stream: str, text: str) -> None:
+        """Add text to the output of the running piece. Outside a piece it is stored as noise, unless it is blank."""
         key = self._current[stream]
         if key is not None or text.strip():
             self._kept.setdefault((stream, key), []).append(text)

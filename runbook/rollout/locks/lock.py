@@ -42,11 +42,11 @@ class SiteLock:
         self.holder = holder
         self.note = note or print_note
         self._last_note = ""
-        self._missing_for: str | None = None  # the reason that was noted since the lock was last in ZooKeeper
+        self._missing_reason: str | None = None  # the reason that was noted since the lock was last in ZooKeeper
         self._checking = threading.Lock()
         self._retry_at = 0.0
         self._files = LockFiles(site, holder)
-        self.ensemble = EnsembleLock(site, holder, self._note_once)
+        self.ensemble = EnsembleLock(site, holder, self._send_note_once)
 
     def __enter__(self) -> Self:
         self.take()
@@ -56,7 +56,7 @@ class SiteLock:
         self.release()
 
     def take(self) -> None:
-        """Take both locks, or neither."""
+        """Take the lock files and, if an ensemble is available, the lock in ZooKeeper. On an error, release both."""
         try:
             self._files.take()
             self.renew()
@@ -65,22 +65,26 @@ class SiteLock:
             raise
 
     def renew(self) -> bool:
-        """Take the lock in ZooKeeper again if its session was lost.
+        """Take the lock in ZooKeeper unless it is held already. Return False if no ensemble is available to hold it.
 
-        Returns False if no ensemble is available to hold the lock. Each period without it is noted once, with its first
-        reason: an ensemble that is being started gives several in turn. In the first rollout of a cluster that is
-        expected, and no warning.
+        The operator gets one note when the lock goes missing, and one when it is back. Only the first reason is noted:
+        an ensemble that is being started gives several in turn. In the first rollout of a cluster a missing lock is
+        expected, so the note is no warning. Raises LockHeld and LockUnavailable.
         """
         if self.ensemble.is_held():
             return True
         reason = self.ensemble.take()
-        if reason is None and self._missing_for:
-            self._note_once(Note.detail(lock_notes.taken(self._missing_for), at_once=self._missing_for != NOT_SET_UP))
-            self._missing_for = None
-        elif reason and not self._missing_for:
-            self._missing_for = reason
+        if reason is None and self._missing_reason:
+            was_expected = self._missing_reason == NOT_SET_UP
+            self._send_note_once(Note.detail(lock_notes.taken(self._missing_reason), at_once=not was_expected))
+            self._missing_reason = None
+        elif reason and not self._missing_reason:
+            self._missing_reason = reason
             text = lock_notes.missing(reason)
-            self._note_once(Note.detail(text) if reason == NOT_SET_UP else Note.warning(text, at_once=True))
+            if reason == NOT_SET_UP:
+                self._send_note_once(Note.detail(text))
+            else:
+                self._send_note_once(Note.warning(text, at_once=True))
         return reason is None
 
     def check(self) -> None:
@@ -90,10 +94,13 @@ class SiteLock:
         takes seconds, and the change may be the repair. Raises LockHeld and LockUnavailable.
         """
         with self._checking:
-            if time.monotonic() >= self._retry_at and not self.renew():
+            if time.monotonic() < self._retry_at:
+                return
+            if not self.renew():
                 self._retry_at = time.monotonic() + SESSION
 
     def is_held(self) -> bool:
+        """Return whether this process holds the lock in ZooKeeper. The lock files are not considered."""
         return self.ensemble.is_held()
 
     def release(self) -> None:
@@ -105,7 +112,8 @@ class SiteLock:
         """Return the environment variable by which a kernel of this rollout recognises the lock (`is_inherited`)."""
         return {VARIABLE: json.dumps({"holder": self.holder.data(), "directory": str(self._files.directory)})}
 
-    def _note_once(self, text: str) -> None:
+    def _send_note_once(self, text: str) -> None:
+        """Pass a message to `note`, unless it repeats the previous one."""
         if text != self._last_note:  # the reason is often the same before each chapter
             self._last_note = text
             self.note(text)

@@ -52,8 +52,8 @@ def deadline_at(mark: str) -> Iterator[None]:
     reached = threading.Event()
 
     class Reader(TranscriptReader):
-        def _line(self, stream: str, line: str) -> None:
-            super()._line(stream, line)
+        def _parse_line(self, stream: str, line: str) -> None:
+            super()._parse_line(stream, line)
             if stream == "out" and line == f"{self._marker} {mark}":
                 reached.set()
 

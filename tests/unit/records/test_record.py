@@ -140,8 +140,8 @@ def test_record_contains_the_hash_of_the_one_closed_before(tmp_path: Path) -> No
 
 
 def test_closing_reads_each_line_of_the_journal_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    directory, parse, parsed = full(tmp_path), journal._parse, []
-    monkeypatch.setattr(journal, "_parse", lambda line: parsed.append(line) or parse(line))
+    directory, parse, parsed = full(tmp_path), journal._parse_entry, []
+    monkeypatch.setattr(journal, "_parse_entry", lambda line: parsed.append(line) or parse(line))
     history = closing.close(directory)
     lines = (directory / journal.NAME).read_bytes().split(b"\n")
     assert parsed == lines[:-1]
@@ -150,8 +150,8 @@ def test_closing_reads_each_line_of_the_journal_once(tmp_path: Path, monkeypatch
 
 
 def test_verifying_parses_the_journal_once(closed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    parse, parsed = journal._parse, []
-    monkeypatch.setattr(journal, "_parse", lambda line: parsed.append(line) or parse(line))
+    parse, parsed = journal._parse_entry, []
+    monkeypatch.setattr(journal, "_parse_entry", lambda line: parsed.append(line) or parse(line))
     assert verify(closed).verdict == "intact"
     lines = (closed / journal.NAME).read_bytes().splitlines()
     assert sorted(parsed) == sorted([*lines, lines[-1]])  # the last line also shows whether an attempt just started
