@@ -1,4 +1,7 @@
-"""A rolling change: one host after another, each only while the earlier ones are well (`Hosts.rolling`)."""
+"""A rolling change: one host after another, each only while the earlier ones are well (`Hosts.rolling`).
+
+A daemon that has never run on any host has no quorum and no task to lose, so its hosts share one turn.
+"""
 
 from __future__ import annotations
 
@@ -43,8 +46,28 @@ class RollingChange:
             self._await_interrupted_restarts()
         if self._reason_to_stop() is None:
             self.waves.ask([self.runs[host.name] for host in self.turns.hosts])
-        if not all(run.finished for run in self.runs.values()):
+        if self._may_start_together():
+            self._start_together()
+        if self._unfinished:
             self._take_turns()
+
+    @property
+    def _unfinished(self) -> list[HostParameters]:
+        return [host for host in self.turns.hosts if not self.runs[host.name].finished]
+
+    def _may_start_together(self) -> bool:
+        return len(self._unfinished) > 1 and self._reason_to_stop() is None and self.turns.is_first_start()
+
+    def _start_together(self) -> None:
+        """Give all hosts one turn. Those that it leaves unfinished get their own turns afterwards."""
+        hosts = self._unfinished
+        emit_progress(f"first start: {len(hosts)} hosts together")
+        self.waves.interruption.is_deferred = False
+        conditions = {host.name: self._conditions(host, earlier=()) for host in hosts}
+        self.waves.make_together([self.runs[host.name] for host in hosts], conditions)
+        for host in hosts:
+            if self.runs[host.name].finished:
+                self._await_if_changed(host)
 
     def _await_interrupted_restarts(self) -> None:
         """Wait for the hosts that an interrupted call has restarted, and has not seen come back."""
@@ -79,6 +102,10 @@ class RollingChange:
         self.waves.interruption.is_deferred = False  # the earlier hosts are back
         self.restarts.before_turn(run)
         self.waves.make([run], self._conditions(host, earlier))
+        self._await_if_changed(host)
+
+    def _await_if_changed(self, host: HostParameters) -> None:
+        run = self.runs[host.name]
         has_changed = any(result.status is Status.CHANGED for result in run.results)
         if has_changed or (self.restarts.open_on(run) and not self.waves.interruption.is_noted):
             self._await(host)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
+from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.guarding import CallGuards
 from runbook.remote.engine.rollback import DaemonHealth
@@ -27,6 +28,7 @@ class Turns:
     patience: float = 0.0
     works: tuple[_Check, ...] = ()
     rollback_after: Callable[[], float] | None = None
+    never_ran: Callable[[], bool] | None = None
 
     def within(self, guards: CallGuards, runs: Sequence[HostRun]) -> Turns:
         """Return the turns that also keep the rules of the daemons which the runs may change."""
@@ -40,7 +42,17 @@ class Turns:
             patience=max(self.patience, guards.patience),
             works=(guards.works, *self.works),
             rollback_after=self.rollback_after or guards.rollback_after,
+            never_ran=None,  # it says nothing about these daemons
         )
+
+    def is_first_start(self) -> bool:
+        """Return whether the daemon is known to have never run on any host."""
+        if self.never_ran is None:
+            return False
+        try:
+            return self.never_ran()
+        except RunbookError:
+            return False
 
     def is_well(self, host: HostParameters) -> CheckOutcome:
         """Check that the next host may follow this one."""

@@ -1,13 +1,13 @@
 """What stands between the plan of a wave and its changes: gates, a second look at the host, and preconditions.
 
-Every change on a host passes `Waves.make`, whichever chapter, range or call it comes from.
+Every change on a host passes `Waves`, whichever chapter, range or call it comes from.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -94,6 +94,30 @@ class Waves:
             elif not self._stop(selected):
                 left = self._first_restart_alone(left)
             advance = partial(self._advance, selected=selected, conditions=conditions, is_gated=is_gated, alone=alone)
+            run_concurrently(advance, left, workers=workers)
+
+    def make_together(self, runs: Sequence[HostRun], conditions: Mapping[str, Sequence[Precondition]]) -> None:
+        """Make the first start of a daemon on all hosts at the same time, although it has preconditions.
+
+        No host begins a wave before the preconditions of all hold, with their `conditions` by host name. If a wave
+        lacks an approval, had to wait, or ends a process, or if a host fails, the remaining steps are left to `make`.
+        """
+        workers = self.targets.workers(len(runs))
+
+        def may_change(run: HostRun) -> bool:
+            return self._may_change(run, conditions[run.host], alone=True) and not _ends_process(run)
+
+        def advance(run: HostRun) -> None:
+            if not any(other.failed for other in runs):
+                self._advance(run, runs, conditions=(), is_gated=False, alone=False)
+
+        while left := [run for run in runs if not run.finished]:
+            if any(run.failed for run in runs):
+                return
+            _relay(left, workers)
+            # One host is checked before the others, so that a precondition which fails for all is reported once.
+            if not may_change(left[0]) or not all(run_concurrently(may_change, left[1:], workers=workers)):
+                return
             run_concurrently(advance, left, workers=workers)
 
     def _has_gates(self, runs: Sequence[HostRun]) -> bool:
@@ -215,6 +239,11 @@ class _GatedChange:
     covers: tuple[str, ...]
     diffs: DiffHashes = field(compare=False)
     listings: tuple[TaskListing, ...] = field(default=(), compare=False)
+
+
+def _ends_process(run: HostRun) -> bool:
+    """Return whether the next wave restarts a daemon, or stops any service."""
+    return run.restarts_daemon or any("stop" in change.actions for _, change in run.changes)
 
 
 def _gated(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterator[_GatedChange]:

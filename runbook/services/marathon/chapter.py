@@ -205,6 +205,7 @@ class MarathonChapter(ChapterWithApps):
             name="service marathon start",
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             patience=90.0,
+            never_ran=partial(steps.no_instance_ran, self.members),
         )
 
     def _restart_stalled(self) -> None:

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
+from runbook.facts import HostFacts
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
+from runbook.services.common.daemon.first_start import holds_on_all
 from runbook.services.common.daemon.refusals import RefusedSettings
+from runbook.services.zookeeper.member import HostMember, entries, newest_log
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.services.zookeeper.writing import DeclaredKeys
@@ -30,8 +34,22 @@ class EnsembleStart:
     def roll_out(self) -> ApplyResult:
         """Give each member its turn. Raises what `Hosts.rolling` raises."""
         return self.members.rolling(
-            self.steps, order=self.leader_last, until=self.is_back, works=self.works, name="zkServer.sh"
+            self.steps,
+            order=self.leader_last,
+            until=self.is_back,
+            works=self.works,
+            name="zkServer.sh",
+            never_ran=partial(holds_on_all, self.members, "zookeeper", self._is_unused),
         )
+
+    def _is_unused(self, host: HostFacts) -> bool:
+        """Return whether a member has no process, and none has left data or a log. Raises FactUnknown."""
+        site = self.site.on(host.name)
+        member = HostMember(site, host)
+        if member.process or member.candidates or newest_log(host, site.zookeeper.log_dir):
+            return False
+        directories = filter(None, (site.zookeeper.data_dir, member.files.path_of("dataLogDir")))
+        return not any(entries(host, f"{directory}/version-2") for directory in directories)
 
     def leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         """Return stopped members first, then followers, then the leader, so that there is only one election."""

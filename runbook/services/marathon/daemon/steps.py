@@ -29,6 +29,7 @@ from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings
 from runbook.services.common.daemon.drift import DaemonPaths, ForeignFlags, StrayDaemons
+from runbook.services.common.daemon.first_start import has_started_since_boot, holds_on_all
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
@@ -41,6 +42,7 @@ from runbook.services.common.daemon.writing import edits_for, write
 from runbook.services.common.daemon.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.versions import version_numbers
+from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.daemon import packagings, restore_guard, stalls
 from runbook.services.marathon.definitions import minor_version
 from runbook.services.versions.order import UpgradeOrder
@@ -303,6 +305,15 @@ def service(
         host=host,
         allowed=frozenset(site.marathon.allowed_flags),
     )
+
+
+def no_instance_ran(hosts: Hosts) -> bool:
+    """Return whether no instance of the site has ever run. Marathon's data are its znodes. Raises ServiceError."""
+    with session_of(hosts.site) as zookeeper:
+        if zookeeper.exists(hosts.site.marathon.zk_path):
+            return False
+    source = flag_source(hosts.site)
+    return holds_on_all(hosts, "marathon", lambda host: not has_started_since_boot(host, PROGRAM, source))
 
 
 def restart_stalled(hosts: Hosts) -> ApplyResult | None:

@@ -30,7 +30,7 @@ from runbook.services.mesos.configuration import HostSettings
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.log_lines import ELECTION
 from runbook.services.mesos.master import steps
-from runbook.services.mesos.master.checks import MasterEnsemble, masters_complete
+from runbook.services.mesos.master.checks import MasterEnsemble, masters_complete, no_master_ran
 from runbook.services.mesos.master.guards import MasterGuard
 from runbook.services.mesos.resources import readable
 from runbook.services.mesos.steps import install
@@ -118,6 +118,7 @@ class MesosMasters(MesosChapter):
             order=self._leader_last,
             until=self._has_replica_online,
             name="service mesos-master start",
+            never_ran=partial(no_master_ran, self.members),
         )
 
     def _stays_leaderless(self) -> bool:

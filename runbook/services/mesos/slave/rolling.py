@@ -9,7 +9,8 @@ from functools import partial
 from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts import Unknown
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.files import PathStatus
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.remote.gates.limit import part_of_a_change
@@ -17,6 +18,11 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
+from runbook.services.common.daemon.first_start import (
+    has_started_since_boot,
+    holds_on_all,
+    is_blocked_since_installation,
+)
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import refusals
 from runbook.services.mesos.flags import (
@@ -62,7 +68,16 @@ def roll_out(
         name="service mesos-slave start",
         works=slaves.works,
         rollback_after=partial(rollback_after, site),
+        never_ran=partial(holds_on_all, hosts, "mesos_slave", partial(_is_unused, site)),
     )
+
+
+def _is_unused(site: Site, host: HostFacts) -> bool:
+    """Return whether the slave of a host has never been started, and has no metadata. Raises StepFailed."""
+    if not is_blocked_since_installation(host, SLAVE) or has_started_since_boot(host, SLAVE, flag_source(SLAVE, site)):
+        return False
+    (work_dir,) = directories(site, SLAVE, "work_dir").on(host)
+    return host.value(PathStatus(f"{work_dir}/meta")) is None
 
 
 def _refused_slaves(site: Site, hosts: Hosts, expected: Mapping[str, Forecast]) -> Mapping[str, StepFailed]:
