@@ -67,7 +67,9 @@ PULL_FAILS = _revealed(
     follows=Area.REGISTRY,
 )
 PULLS = (REGISTRY_REFUSES, IMAGE_MISSING, PULL_FAILS)
-"""A line reveals only the last. The table in `docker_errors` tells them apart."""
+"""A line reveals only the last. `_classify_pull` tells them apart, and the table in `docker_errors` has the hints."""
+_OF_CHAPTER_7 = ("pull.credentials", "pull.no-image")
+"""The errors whose hints do not fit a task: it uses neither the login nor the local images of that chapter."""
 REVEALED = (
     OUT_OF_MEMORY,
     PORT_TAKEN,
@@ -194,12 +196,20 @@ def _is_pull(message: str) -> bool:
 
 def _find_pull_cause(output: str) -> KnownCause:
     """Return the cause of a failed pull, with the hint for Docker's error."""
+    cause = _classify_pull(output)
     known = docker_errors.find_known(output)
-    if known is None:
-        return IMAGE_MISSING if docker_errors.NO_SUCH_IMAGE.search(output) else PULL_FAILS
-    if known.id == "pull.credentials":  # a task does not use the login of chapter 7
+    if known is None or known.id in _OF_CHAPTER_7:
+        return cause
+    return replace(cause, hint=f"{known.cause}: {known.hint}")
+
+
+def _classify_pull(output: str) -> KnownCause:
+    """Return the cause that gives a failed pull its id. Scripts match that, so it does not depend on the hints."""
+    if re.search(r"[Uu]nauthorized|authentication required|no basic auth credentials|40[13] [A-Z]", output):
         return REGISTRY_REFUSES
-    return replace(PULL_FAILS, hint=f"{known.cause}: {known.hint}")
+    if re.search(r"not found|manifest unknown|does not exist", output):
+        return IMAGE_MISSING
+    return PULL_FAILS
 
 
 def _by_status(state: str, message: str) -> KnownCause:
