@@ -112,6 +112,15 @@ def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -
             names = [name for name in names if name in named]
         names.sort(key=lambda name: name not in named)
         yield from ((other, name) for name in names[:COMPARED])
+    for other in _find_followed_areas(diagnosis):
+        names = [name for name in _hosts_of(cluster, other) if name not in diagnosis.without_login]
+        yield from ((other, name) for name in names[:COMPARED])
+
+
+def _find_followed_areas(diagnosis: Diagnosis) -> list[Area]:
+    """Return the areas that may cause a root although they answer, as an empty registry causes a missing image."""
+    roots = {finding.id for finding in diagnosis.roots}
+    return [cause.follows for cause in causes_of() if cause.follows and cause.id in roots]
 
 
 def _hosts_of(cluster: ClusterReading, area: Area) -> list[str]:

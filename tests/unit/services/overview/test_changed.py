@@ -102,3 +102,13 @@ def test_a_difference_is_worded_as_a_guess_beside_the_last_error():
 def test_a_foreign_setting_is_not_shown_as_desired():
     foreign = StepDifference("foreign flags", "quiet", "+--quiet\n", is_foreign=True)
     assert list(comparison_lines([Comparison(Area.SLAVES, "node2", [foreign])]))[-1] == "    foreign flags: quiet"
+
+
+@pytest.mark.parametrize(("cause", "is_compared"), [("app.image-missing", True), ("app.tasks-fail", False)])
+def test_a_missing_image_makes_the_registry_a_suspect(monkeypatch, cause, is_compared):
+    monkeypatch.setattr(changed, "_compared", lambda cluster, suspect: Comparison(*suspect))
+    site = Site.parse("name: x\nhosts: [{name: node1, address: 127.0.0.1, roles: [docker, registry]}]", Path("x.yml"))
+    apps = PartStatus("apps", Severity.PROBLEM, "", {"/shop": "down"})
+    diagnosis = Diagnosis({Finding("/shop", "", "", "", id=cause): ()}, has_cause=True)
+    comparisons = compare_unwell(ModelCluster(site), [apps], diagnosis)
+    assert (Comparison(Area.REGISTRY, "node1") in comparisons) is is_compared
