@@ -103,6 +103,12 @@ class DataFile:
         return None
 
 
+def _index_by_zxid(files: Iterable[DataFile], prefix: str) -> dict[int, str]:
+    """Return the names of the logs or of the snapshots, by the id of the transaction in each name."""
+    matches = (re.fullmatch(rf"{prefix}\.([0-9a-f]+)(?:\.gz|\.snappy)?", file.name) for file in files)
+    return {int(match[1], 16): match[0] for match in matches if match}
+
+
 @dataclass(frozen=True)
 class MemberReport:
     """The member on `host`. Each part is fetched when it is first used, and raises FactUnknown by itself."""
@@ -187,6 +193,19 @@ class MemberReport:
     def txn_files(self) -> tuple[DataFile, ...]:
         """The files in version-2 of dataLogDir, if that is another directory."""
         return self._files(self.stores[1]) if len(self.stores) > 1 else ()
+
+    @property
+    def replayed_logs(self) -> list[str]:
+        """The paths of the transaction logs that a start reads after the newest snapshot, the oldest first.
+
+        The name of a log has its first transaction, so that the last one which begins before the snapshot counts too
+        (FileTxnLog.FileTxnIterator.init).
+        """
+        intact = [file for file in self.files if not file.damage()]
+        snapshot = max(_index_by_zxid(intact, "snapshot"), default=0)
+        logs = _index_by_zxid(self.txn_files or self.files, "log")
+        oldest = max((zxid for zxid in logs if zxid <= snapshot), default=0)
+        return [f"{self.stores[-1]}/{logs[zxid]}" for zxid in sorted(logs) if zxid >= oldest]
 
     def _files(self, store: str) -> tuple[DataFile, ...]:
         newest = newest_first(entries(self.facts, store))[:_NEWEST]

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from runbook._util.wording import first
 from runbook.causes import Kind, KnownCause
 from runbook.facts.files import HostFile, PathStatus
 from runbook.facts.system import Clock
@@ -20,12 +21,17 @@ from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
 from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY
 
 _NO_SNAPSHOT = "No snapshot found, but there are log entries"
+_IN_A_RECORD = re.compile(r"CRC check failed|Unreasonable length")
+_WAY_OUT = (
+    "{why}; move {stores} aside while the member is stopped and the others have a quorum, then start it. Do that on "
+    "one member at a time: empty members can form a quorum that has lost all znodes"
+)
 
 # A record length below 100 MB is no damage: the record may be intact, and jute.maxbuffer too small.
 DAMAGED = KnownCause(
     "zookeeper.data-damaged",
     "the data on disk are damaged",
-    hint="{why}; move {stores} aside while the member is stopped and the others have a quorum, then start it",
+    hint=_WAY_OUT,
     on_host="ls -l {stores}",
     source="recorded from ZooKeeper 3.8.0: log-crc.log, no-snapshot.log",
     pattern=re.compile(
@@ -90,7 +96,7 @@ def data_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
         # Snapshots are valid without the logs after them, but logs are not without their snapshots.
         yield _damaged(member, evidence, report.stores if damaged else report.stores[-1:])
     elif member.has_ended and DAMAGED.pattern and (line := next(filter(DAMAGED.pattern.search, member.complaints), "")):
-        finding = _damaged(member, f"log: {line}", report.stores)
+        finding = _damaged(member, _add_replayed_logs(report, f"log: {line}"), report.stores)
         if _NO_SNAPSHOT in line:
             hint = "If 3.4 was replaced before it had written a snapshot, start once with snapshot.trust.empty=true"
             finding = replace(finding, hint=f"{finding.hint}. {hint}")
@@ -107,11 +113,33 @@ def _damage_in_data_dir(report: MemberReport) -> list[str]:
 
 
 def _damaged(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> Finding:
-    if not member.others_have_quorum:
-        why = "no quorum serves without it, so this may be the only copy of some data: first start the intact members"
-        return member.finding(DAMAGED, evidence, why=why, stores=stores)
-    why = "the others have a quorum, so the member can copy all data from them"
-    return moved_aside(member, member.finding(DAMAGED, evidence, why=why, stores=stores), stores)
+    finding = member.finding(DAMAGED, evidence, why=_describe_quorum(member), stores=stores)
+    if member.others_have_quorum:
+        return moved_aside(member, finding, stores)
+    return finding
+
+
+def add_repair_of_damage(member: ZooKeeperDaemon, finding: Finding) -> Finding:
+    """Return a finding about a record that may be damaged, with its file and the way out."""
+    report = member.report
+    repair = _damaged(member, _add_replayed_logs(report, finding.evidence), report.stores)
+    return replace(repair, id=finding.id, cause=finding.cause, hint=f"{finding.hint}: {repair.hint}")
+
+
+def _describe_quorum(member: ZooKeeperDaemon) -> str:
+    if member.others_have_quorum:
+        return "the others have a quorum, so the member can copy all data from them"
+    return "no quorum serves without it, so this may be the only copy of some data: first start the intact members"
+
+
+def _add_replayed_logs(report: MemberReport, evidence: str) -> str:
+    """Add where an unreadable record is. ZooKeeper logs the error without the name of the file."""
+    logs = report.replayed_logs
+    if not logs or not _IN_A_RECORD.search(evidence):
+        return evidence
+    if len(logs) == 1:
+        return f"{evidence}, in {logs[0]}"
+    return f"{evidence}, in one of {first(logs, 4)}"
 
 
 def moved_aside(member: ZooKeeperDaemon, finding: Finding, stores: Sequence[str]) -> Finding:

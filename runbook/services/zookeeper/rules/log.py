@@ -18,6 +18,7 @@ from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.rules.log_causes import (
     NOT_SERVING,
     NOT_STARTING,
+    RECORD_TOO_LONG,
     SNAPSHOTS_AMONG_TXNS,
     TXNS_AMONG_SNAPSHOTS,
 )
@@ -60,13 +61,15 @@ def _why_ended(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterator[F
     if misplaced := list(_misplaced(member)):
         yield from misplaced
     elif member.is_restarting or not member.was_killed:
-        yield ending(member, complaints, _log_command(member))
+        yield ending(member, complaints, member_log_command(member))
 
 
 def _revealed(member: ZooKeeperDaemon, cause: KnownCause, evidence: str) -> Finding:
     finding = member.finding(cause, evidence)
     if cause.id in _FROM_THE_LEADER:
         return data.moved_aside(member, finding, member.report.stores)
+    if cause is RECORD_TOO_LONG and not member.container:
+        return data.add_repair_of_damage(member, finding)
     return finding
 
 
@@ -83,7 +86,8 @@ def _misplaced(member: ZooKeeperDaemon) -> Iterator[Finding]:
             yield member.finding(cause, f"{', '.join(names[:3])} in {store}")
 
 
-def _log_command(member: ZooKeeperDaemon) -> str:
+def member_log_command(member: ZooKeeperDaemon) -> str:
+    """Return the command that shows the end of a member's log on its host."""
     if member.container or not member.report.complaints:
         return log_command(member)
     return f"tail -n 50 {shlex.quote(member.site.zookeeper.log_dir)}/*zookeeper*"

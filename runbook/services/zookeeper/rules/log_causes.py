@@ -96,21 +96,22 @@ TOO_MANY_CONNECTIONS = _logged(
     on_host="ss -tnp dport = :{port} or sport = :{port}",
     source="ZooKeeper 3.4.6, NIOServerCnxnFactory.java",
 )
+RECORD_TOO_LONG = _logged(
+    "record-too-long",
+    r"Unreasonable length = \d+",
+    "a record on disk is longer than jute.maxbuffer",
+    "if jute.maxbuffer was ever set higher, set -Djute.maxbuffer in java.env above that length, the same on every "
+    "member and on clients that read it. Otherwise the file is damaged",
+    on_host=_JAVA,
+    source="ZooKeeper 3.4.6, BinaryInputArchive.java",
+)
 
 NOT_STARTING: tuple[KnownCause, ...] = (
     TXNS_AMONG_SNAPSHOTS,
     SNAPSHOTS_AMONG_TXNS,
     NO_DATA_DIRECTORY,
     NO_ACCESS,
-    _logged(
-        "record-too-long",
-        r"Unreasonable length = \d+",
-        "a record on disk is longer than jute.maxbuffer",
-        "set -Djute.maxbuffer in java.env above that length, the same on every member and on clients that read "
-        "it; if it was never set higher, the file is damaged: its name is in the log",
-        on_host=_JAVA,
-        source="ZooKeeper 3.4.6, BinaryInputArchive.java",
-    ),
+    RECORD_TOO_LONG,
     _logged(
         "members-beside-dynamic",
         r"must be in a separate dynamic config file",

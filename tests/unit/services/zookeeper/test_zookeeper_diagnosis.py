@@ -494,6 +494,32 @@ def test_documented_log_lines(member: Member, line: str, cause: str) -> None:
     assert member.finding(member.changed(complaint=line), *QUORUM).cause == cause
 
 
+TOO_LONG = "java.io.IOException: Unreasonable length = 6584954"
+
+
+@pytest.mark.parametrize(
+    ("logs", "named"), [(("1", "f"), "in DATA/log.f"), (("1", "f", "11"), "in one of DATA/log.f, DATA/log.11")]
+)
+def test_an_unreadable_record_is_in_the_logs_that_a_start_replays(member: Member, logs: list[str], named: str) -> None:
+    store = member.root / "data/version-2"
+    shutil.rmtree(store)
+    store.mkdir()
+    (store / "snapshot.10").write_bytes(b"ZKSN\0\0\0\1/")
+    for zxid in logs:
+        (store / f"log.{zxid}").write_bytes(b"ZKLG")
+    finding = member.finding(member.changed(complaint=TOO_LONG, pidfile="4711"), *QUORUM)
+    assert finding.id == "zookeeper.record-too-long"
+    assert finding.evidence.endswith(named.replace("DATA", str(store)))
+    assert "one member at a time" in finding.hint
+    assert finding.command.startswith(f"mv -T {store} ")
+
+
+def test_an_unreadable_record_is_not_moved_aside_without_a_quorum(member: Member) -> None:
+    finding = member.finding(member.changed(complaint=TOO_LONG, pidfile="4711"))
+    assert "may be the only copy" in finding.hint
+    assert "mv " not in finding.command
+
+
 def test_the_complaints_are_the_warnings_since_the_last_start(tmp_path: Path) -> None:
     logs = recorded("zookeeper-3.8/logs/log-crc.log") + recorded("zookeeper-3.8/logs/bad-server-line.log")
     (tmp_path / "zookeeper-root-server-node3.log").write_text(logs)
