@@ -20,7 +20,7 @@ from runbook.facts.logs import SYSTEM_LOGS, JournalLines, LogEnd
 from runbook.facts.system import Platform
 from runbook.findings import Finding, Severity
 from runbook.services.common.logs import DELIVERY_CHECK, RAISE_LIMIT, drops_of, journal_drops, output_of
-from runbook.services.common.rules.daemon import ROLLOUT, D, HostDaemon
+from runbook.services.common.rules.daemon import D, HostDaemon
 from runbook.services.common.rules.log_causes import LOGGED_BY_ANY
 
 LINES = 1000
@@ -37,7 +37,7 @@ FAILED = KnownCause(
     "daemon.failed",
     "the daemon has exited, and nothing restarts it",
     hint="correct what the evidence shows, then start {program}; if it exits again, read `{log}`",
-    command=ROLLOUT,
+    on_host="journalctl -n 50 --no-pager -u {unit}",
     source="systemd.service(5), Restart=; systemd.unit(5), StartLimitBurst=",
     kind=Kind.EFFECT,
 )
@@ -66,7 +66,7 @@ def recent_lines(daemon: HostDaemon) -> list[str]:
     lines about HTTP requests are left out.
     """
     if daemon.container:
-        lines = _of_container(daemon.host, daemon.container.details) if daemon.container.details else []
+        lines = container_lines(daemon.host, daemon.container.details) if daemon.container.details else []
     elif daemon.host.need(Platform()).has_systemd:
         lines = _of_journal(daemon)
     else:
@@ -74,7 +74,8 @@ def recent_lines(daemon: HostDaemon) -> list[str]:
     return [line for line in lines if not _NOISE.search(line)]
 
 
-def _of_container(host: HostFacts, container: ContainerDetails) -> list[str]:
+def container_lines(host: HostFacts, container: ContainerDetails) -> list[str]:
+    """Return what a container has logged since its last start; unmasked. Raises FactUnknown."""
     log = host.value(ContainerLog(container.id, LINES, timestamps=True))
     started = container.inspected["State"].get("StartedAt", "")[:19]  # both are in UTC, and sort as texts
     return [line.partition(" ")[2] for line in (log.lines if log else ()) if line[:19] >= started]
@@ -126,7 +127,22 @@ def ending(daemon: HostDaemon, lines: Sequence[str], log: str = "") -> Finding:
     log = log or log_command(daemon)
     if daemon.is_restarting:
         return replace(daemon.finding(KEEPS_ENDING, evidence), command=log)
-    return daemon.then_start(daemon.finding(FAILED, evidence, log=log))
+    failed = daemon.finding(FAILED, evidence, log=log)
+    started = daemon.then_start(failed)
+    is_withheld = started.hint != failed.hint
+    if is_withheld or _count_seconds_of_last_run(daemon) > RESTART_DELAY:
+        return started
+    # Its start may be what has just failed, and would fail again.
+    hint = f"correct what the evidence and the log show, then start {daemon.program}"
+    if started.command_host:
+        hint += f": `{started.command}`"
+    return replace(failed, hint=hint, command=log, command_host=daemon.host.name)
+
+
+def _count_seconds_of_last_run(daemon: HostDaemon) -> float:
+    """Return how long the last process of a daemon ran; 0 if no unit shows that."""
+    start, end = (int(daemon.unit_property(f"ExecMain{event}TimestampMonotonic") or 0) for event in ("Start", "Exit"))
+    return max(0, end - start) / 1e6
 
 
 def log_rule(

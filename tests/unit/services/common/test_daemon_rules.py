@@ -95,7 +95,9 @@ CASES = [
     (ended(203).write(PROGRAM, ""), "not-executable", f"chmod +x {PROGRAM} && systemctl"),
     (killed(MemoryLimit="4194304"), "out-of-memory", START),
     (killed(MemoryLimit=str(2**64 - 1)), "killed", START),
-    (ended(1), "failed", START),
+    (ended(1), "failed", "journalctl -n 50"),
+    (ended(1, ExecMainExitTimestampMonotonic="101000000"), "failed", "journalctl -n 50"),
+    (ended(1, ExecMainExitTimestampMonotonic="900000000"), "failed", START),
     (ended(1, "activating"), "keeps-ending", "journalctl -n 50"),
     (journal(ended(1), (101, "accept: Too many open files")), "open-files", "systemctl cat"),
     (running(state="T"), "suspended", "kill -CONT 7"),
@@ -117,6 +119,12 @@ def test_each_state_has_its_cause_first_and_a_command(host: ModelHost, name: str
     assert (finding.id, finding.subject) == (f"daemon.{name}", "node1")
     assert command in finding.command
     assert {other.id for other in others} <= {"daemon.failed"}  # which every root explains
+
+
+def test_a_start_that_has_failed_is_left_for_after_the_repair() -> None:
+    (finding,) = found(ended(1))
+    assert START not in finding.command
+    assert finding.hint.endswith(f"{START}`")
 
 
 def test_a_healthy_daemon_has_no_finding_whatever_it_has_logged() -> None:
@@ -163,7 +171,7 @@ def test_the_limit_of_memory_is_traced_to_its_drop_in(shown: dict) -> None:
         ({"Running": True, "Paused": True, "Pid": 40}, "suspended", "docker unpause box"),
         ({"Running": False, "ExitCode": 137}, "stopped", "docker start box"),
         ({"Running": False, "ExitCode": 137, "OOMKilled": True}, "out-of-memory", "docker start box"),
-        ({"Running": False, "ExitCode": 1}, "failed", "docker start box"),
+        ({"Running": False, "ExitCode": 1}, "failed", "docker logs --tail 50 box"),
         ({"Running": True, "Restarting": True}, "keeps-ending", "docker logs --tail 50 box"),
     ],
 )
