@@ -10,24 +10,25 @@ from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.system import BOOT_ID
 from runbook.services.overview.rules.disks import INODES, SPACE, log_sizes, used_disks
-from runbook.site import Site
+from runbook.services.overview.rules.new_errors import STORED, collect_fingerprints
 
 
 def measured(cluster: ClusterReading) -> dict[str, Any]:
     """Return the numbers in the form that `Baseline` reads.
 
     For each host that answered: `boot`, the id of its last start; `disk`, used kB, and `inodes`, used inodes, by mount
-    point; `logs`, kB by directory.
+    point; `logs`, kB by directory; `errors`, the fingerprints of logged errors by area.
     """
     names = [host.name for host in cluster.site.hosts]
-    numbers = run_concurrently(lambda name: _of_host(cluster.site, cluster.host(name)), names)
+    numbers = run_concurrently(lambda name: _of_host(cluster, cluster.host(name)), names)
     return {"time": cluster.time, "hosts": {name: host for name, host in zip(names, numbers, strict=True) if host}}
 
 
-def _of_host(site: Site, host: HostFacts) -> dict[str, Any] | None:
+def _of_host(cluster: ClusterReading, host: HostFacts) -> dict[str, Any] | None:
+    site = cluster.site
     try:
         boot, disks, logs = host.need(BOOT_ID).text.strip(), used_disks(site, host), log_sizes(site, host)
     except RunbookError:  # the findings have the reason
         return None
     used = {item.name: {disk.space.mount: disk.usage(item)[0] for disk in disks} for item in (SPACE, INODES)}
-    return {"boot": boot, **used, "logs": logs}
+    return {"boot": boot, **used, "logs": logs, STORED: collect_fingerprints(cluster, host)}

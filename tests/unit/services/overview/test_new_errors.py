@@ -1,0 +1,69 @@
+"""The daily check quotes each error of a running server once."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from runbook.causes import Area
+from runbook.causes.baseline import Baseline
+from runbook.facts.logs import JournalMatches, LogLines
+from runbook.findings import Finding
+from runbook.services.overview.rules.new_errors import RULES, STORED, ServerLog, collect_fingerprints
+from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.host import ModelHost
+
+SITE = Site.parse("name: x\nhosts: [{name: node1, address: 198.51.100.11, roles: [docker]}]", Path("x.yml"))
+RULE = next(rule for rule in RULES if rule.area is Area.DOCKER)
+FULL = 'level=error msg="cannot write layer 17"'
+
+
+def logging(*lines: tuple[float, str]) -> ModelHost:
+    """Return a host whose Docker started 100 s after the boot."""
+    host = ModelHost().unit("docker", 7, properties={"ExecMainStartTimestampMonotonic": "100000000"})
+    host.given[JournalMatches] = LogLines(tuple(f"[{time:12.6f}] node1 dockerd[7]: {text}" for time, text in lines))
+    return host.run(7, "/usr/bin/dockerd")
+
+
+def check(host: ModelHost, previous: Baseline | None = None) -> tuple[list[Finding], Baseline]:
+    """Return the findings of a check, and what it stores for the next."""
+    cluster = ModelCluster(SITE, {"node1": host}, baseline=previous or Baseline())
+    stored = {"node1": {STORED: collect_fingerprints(cluster, cluster.host("node1"))}}
+    return cluster.found(RULE, "node1"), Baseline(1.0, stored)
+
+
+def test_the_errors_since_the_start_are_quoted() -> None:
+    (finding,), _ = check(logging((50, "level=error of the former process"), (200, FULL)))
+    assert finding.id == "daemon.new-errors"
+    assert finding.evidence.endswith(FULL)
+    assert "former" not in finding.evidence
+
+
+def test_the_next_check_quotes_only_other_errors() -> None:
+    _, first = check(logging((200, FULL)))
+    (finding,), _ = check(logging((300, FULL.replace("17", "18")), (400, "level=fatal no space")), first)
+    assert "no space" in finding.evidence
+    assert "layer" not in finding.evidence
+
+
+def test_a_server_that_is_down_keeps_its_known_errors() -> None:
+    _, first = check(logging((200, FULL)))
+    findings, second = check(ModelHost().unit("docker"), first)
+    assert (findings, second) == ([], first)
+
+
+@pytest.mark.parametrize(
+    ("line", "is_error"),
+    [
+        ("2027-01-04  8:49:32 19 [ERROR] mysqld: Index for table './shop/visits' is corrupt", True),
+        ("E0104 08:49:32.000001  7 slave.cpp:1] Container failed to start", True),
+        ("2027-01-04 08:49:32,001 [myid:1] - ERROR [main:Leader@1] - Unexpected exception", True),
+        ("[2027-01-04 08:49:32,001] ERROR Deployment failed", True),
+        ("2027-01-04  8:49:32 19 [Warning] Got an error reading communication packets", False),
+        ("E0104 08:49:32.000001  7 process.cpp:1] Failed to shutdown socket with fd 9", False),
+    ],
+)
+def test_the_level_of_a_line_decides(line: str, is_error: bool) -> None:
+    assert bool(ServerLog("server", [line], "").index_errors()) is is_error
