@@ -1,4 +1,15 @@
-"""What a fact is, and the three answers that it can have."""
+"""A *fact* is a question about one piece of a host's state, such as a file or a systemd unit.
+
+Its class has a sh script that fetches the state, and a method that parses the output. `HostFacts` (`host.py`) runs the
+script. There are three answers, so that an error is never taken for "does not exist":
+
+    match host[PathStatus("/etc/mesos/zk")]:
+        case Found(file): ...  # it exists
+        case Missing(): ...  # the host has stated that it does not
+        case Unknown(cause): ...  # the script failed, or the host did not answer
+
+To write a fact, subclass `SingleFact`. Subclass `Fact` if one run of the script can answer many questions.
+"""
 
 from __future__ import annotations
 
@@ -38,13 +49,14 @@ class Unknown:
 
     @property
     def unreachable(self) -> HostUnreachable | None:
-        """The error if the host did not answer."""
+        """The error if the host did not answer; otherwise None."""
         return self.error if isinstance(self.error, HostUnreachable) else None
 
     def __str__(self) -> str:
         return self.error.message if self.error else self.cause
 
     def __bool__(self) -> Never:
+        """Raise TypeError, so that `if answer:` cannot take an unknown fact for a missing or an existing one."""
         raise TypeError("an unknown fact is neither true nor false")
 
 
@@ -69,7 +81,7 @@ class Fetched:
     err: str = field(default="", repr=False)
 
     def failure(self, program: str) -> Unknown:
-        """Return the answer for output that proves nothing: the last line of the errors, or else the exit status."""
+        """Return an `Unknown` whose cause is the last line of stderr, masked; or else the exit status of `program`."""
         message = mask(self.err.strip()).rpartition("\n")[2]
         if message:
             return Unknown(message)
@@ -120,6 +132,7 @@ class SingleFact(Fact[T_co]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T_co]]:
+        """Return the answer that `read` gives for the one fact; no answer if the exit status is not in `statuses`."""
         if fetched.status not in cls.statuses:
             return {}
         (fact,) = asked

@@ -1,4 +1,9 @@
-"""The facts of one host: each is fetched when it is first needed, and then kept."""
+"""Read the state of one host as *facts*: questions such as "what is at this path?", each answered by a sh script.
+
+`HostFacts` is a *reading* of a host. It fetches each fact when it is first needed, and then keeps the answer: `Found`,
+`Missing` or `Unknown` (`fact.py`). Facts of one class form a *batch*, which one run of their script answers. Fetching
+never changes the host.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,7 @@ ARGUMENT_BYTES = 256 * 1024
 
 @dataclass(frozen=True)
 class FactBatch:
-    """Facts of one class, which one run of its script answers. `patience` shortens the time limit, in seconds."""
+    """Facts of one class, which one run of its script answers. `patience`: a shorter timeout, in seconds."""
 
     facts: tuple[AnyFact, ...]
     patience: float | None = None
@@ -57,7 +62,7 @@ class FactBatch:
         return fetched.status not in TIMED_OUT or self.kind.hangs_by_subject
 
     def answers(self, fetched: Fetched) -> dict[AnyFact, FactAnswer[Any]]:
-        """Return the answer to each of the facts."""
+        """Parse the output of the script, and return the answer to each fact. What it does not prove is `Unknown`."""
         if fetched.status in TIMED_OUT:
             return dict.fromkeys(self.facts, self.hung)
         try:
@@ -75,7 +80,10 @@ Fetcher = Callable[[Sequence[FactBatch]], Mapping[FactBatch, Fetched | Unknown]]
 
 
 def batches_of(facts: Iterable[AnyFact], patience: float | None = None) -> list[FactBatch]:
-    """Group the facts that share a run, each once. A further run begins after every `ARGUMENT_BYTES`."""
+    """Group facts into batches by class, without duplicates. A `SingleFact` gets a batch of its own.
+
+    A batch is split after every `ARGUMENT_BYTES` of arguments. `patience` is a shorter timeout, in seconds.
+    """
     runs: dict[object, list[AnyFact]] = defaultdict(list)
     used: dict[object, int] = defaultdict(int)
     for fact in dict.fromkeys(facts):
@@ -88,11 +96,15 @@ def batches_of(facts: Iterable[AnyFact], patience: float | None = None) -> list[
 class HostFacts:
     """One reading of the host `name`. No fact is fetched twice, so a fresh reading needs a new object.
 
-    With `kept`, the reading shares its answers with the other readings of that host (`cache.py`).
+        host.load([Unit("docker"), Clock()])  # optional: fetch both in one SSH execution
+        host[Unit("docker")]  # Found, Missing or Unknown
+        host.value(Unit("docker"))  # the state, or None if it is missing; raises if it is unknown
+
+    `fetch` runs the scripts. With `kept`, the reading shares its answers with other readings of that host (`cache.py`).
     """
 
     patience: float | None = None
-    """If set, the most seconds for the login and for each script."""
+    """If set, the timeout in seconds for the login and for each script."""
     as_found = AsFound()
     """The differences from the parameters that the host keeps."""
     probe_output = ""
@@ -105,6 +117,7 @@ class HostFacts:
         self._answers: dict[AnyFact, FactAnswer[Any]] = {}
 
     def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
+        """Return the answer to a fact, and fetch it first if this reading does not have it yet."""
         if fact not in self._answers:
             self.load([fact])
         return self._answers[fact]
@@ -130,15 +143,19 @@ class HostFacts:
         """Fetch facts together, and return the values of those that are not missing. Raises what `value` raises."""
         facts = list(facts)
         self.load(facts)
-        return [value for fact in facts if (value := self.value(fact)) is not None]
+        values = [self.value(fact) for fact in facts]
+        return [value for value in values if value is not None]
 
     def load(self, facts: Iterable[AnyFact]) -> None:
-        """Fetch those of the facts that are not known yet, in one execution."""
+        """Fetch those of the facts that have no answer yet, in one execution, and keep the answers."""
         if batches := self.lacking(facts):
             self.take(self._fetch(batches))
 
     def with_probe_output(self, output: str) -> HostFacts:
-        """Return this reading as one step sees it. Both share all facts, also those that are fetched later."""
+        """Return this reading with `output` as its `probe_output`: a copy, unless it already has that output.
+
+        The copy shares all answers with this reading, also those that are fetched later.
+        """
         if output == self.probe_output:
             return self
         reading = copy(self)
@@ -146,17 +163,20 @@ class HostFacts:
         return reading
 
     def lacking(self, facts: Iterable[AnyFact]) -> list[FactBatch]:
-        """Return what must be fetched for these facts. The caller may run it with scripts of its own, for `take`."""
+        """Return the batches that must still be fetched for these facts, after copying answers from the shared cache.
+
+        It fetches nothing. The caller may run the batches with scripts of its own, and pass the results to `take`.
+        """
         facts = [fact for fact in facts if fact not in self._answers]
         if facts and self._kept is not None:
             self._answers |= self._kept.answers(facts)
         return batches_of((fact for fact in facts if fact not in self._answers), self.patience)
 
     def take(self, results: Mapping[FactBatch, Fetched | Unknown]) -> None:
-        """Keep the answers in what was fetched.
+        """Parse the results of batches, and store the answers in this reading and in the shared cache.
 
-        One subject can make a program give up on all later ones. So a fact that a shared run has left open is fetched
-        again by itself.
+        One subject can make a program give up on all later ones. So a fact that a shared run has left unknown is
+        fetched again by itself.
         """
         alone = []
         new: dict[AnyFact, FactAnswer[Any]] = {}

@@ -1,6 +1,13 @@
-"""Files and directories, whole or in part. They need POSIX sh and coreutils on the host.
+"""Steps for files and directories: `File` for a whole file, `Lines` for parts of one, `Absent` and `Directory`.
 
-Every path reaches the shell quoted, and every content as Base64 on standard input.
+    hosts.apply([Directory("/etc/web"), File("/etc/web/port", "80", mode="0640")])
+
+`plan_on` reads the host and returns a `Change`, or None if nothing differs. `script` returns the sh text that makes the
+change, which the engine runs: no function here changes a host. A difference is *kept as found* if the parameter
+`as_found` accepts it for that host. A *record* is one run, which has a directory of backups on each host.
+
+The scripts need POSIX sh and coreutils. Every path reaches the shell quoted, and every content as Base64 on standard
+input.
 """
 
 from __future__ import annotations
@@ -76,8 +83,8 @@ fi
 [ "$now" = {observed} ] || {{ echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }}"""
 
 
-def _attributes(mode: str, owner: str, group: str) -> dict[str, str]:
-    """Return the desired mode, owner and group (names or numbers) as `stat` prints them.
+def _normalize_attributes(mode: str, owner: str, group: str) -> dict[str, str]:
+    """Return mode, owner and group (names or numbers) by name, as `stat` prints them.
 
     Raises ValueError if one of them is not valid.
     """
@@ -88,8 +95,8 @@ def _attributes(mode: str, owner: str, group: str) -> dict[str, str]:
     return {"mode": mode.lstrip("0") or "0", "owner": owner, "group": group}
 
 
-def _current_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[str, str]:
-    """Return the current mode, owner and group. Owner and group are numeric if the desired value is that uid or gid."""
+def _extract_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[str, str]:
+    """Return the mode, owner and group of `present`. Owner and group are numeric if `desired` has that uid or gid."""
     current = {"mode": f"{present.mode:o}", "owner": present.owner, "group": present.group}
     for name, number in {"owner": str(present.uid), "group": str(present.gid)}.items():
         if desired[name] == number:
@@ -97,16 +104,16 @@ def _current_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[s
     return current
 
 
-def _kept_attributes(host: HostFacts, step: File | Directory, present: HostFile | None) -> dict[str, str]:
-    """Return the mode, owner and group of a step, or those that its path keeps as found."""
-    usual = _attributes(step.mode, step.owner, step.group)
-    current = _current_attributes(present, usual) if present else {}
+def _choose_attributes(host: HostFacts, step: File | Directory, present: HostFile | None) -> dict[str, str]:
+    """Return the mode, owner and group that a path must have: those of the step, unless others are kept as found."""
+    usual = _normalize_attributes(step.mode, step.owner, step.group)
+    current = _extract_attributes(present, usual) if present else {}
     return host.as_found.attributes(step.path, current, usual)
 
 
-def _mode_and_owner(step: File | Directory, change: Change) -> tuple[str, str]:
-    """Return the arguments of chmod and chown, not quoted."""
-    attributes = change.attributes or _attributes(step.mode, step.owner, step.group)
+def _format_mode_and_owner(step: File | Directory, change: Change) -> tuple[str, str]:
+    """Return the arguments of chmod and chown, such as `0644` and `root:root`. They are not quoted."""
+    attributes = change.attributes or _normalize_attributes(step.mode, step.owner, step.group)
     return attributes["mode"].zfill(4), f"{attributes['owner']}:{attributes['group']}"
 
 
@@ -125,6 +132,7 @@ class _FileStep(FactStep):
 
     @property
     def _file(self) -> FileText | PathStatus:
+        """The fact by which the step reads its file."""
         return FileText(self.path)
 
     @property
@@ -146,16 +154,19 @@ class _FileStep(FactStep):
         return present
 
     def _is_kept_link(self, host: HostFacts, desired: Callable[[bytes], bytes]) -> bool:
-        """Return whether the path is a link as found, to a file that needs no edit. `desired` makes that edit."""
+        """Return whether the path is a symbolic link that is kept as found, and its target has the desired content.
+
+        `desired` returns the desired content, given the current one.
+        """
         file = host.value(self._file)
         if file is None or not file.is_link or file.content is None or desired(file.content) != file.content:
             return False
         return host.as_found.accepts(f"link {self.path}", host.need(LinkStatus(self.path)).target)
 
-    def _set(self, host: HostFacts, digest: str, attributes: Differences) -> Change | None:
-        """Return the change for a file that has the desired content, or None if nothing else differs.
+    def _plan_attributes(self, host: HostFacts, digest: str, attributes: Differences) -> Change | None:
+        """Return the change of mode, owner, group or SELinux label for a file with the right content, or None.
 
-        `attributes` holds the differences in mode, owner and group.
+        `attributes` holds the differences in mode, owner and group. `digest` is the SHA-256 of the content.
         """
         differences = dict(attributes)
         labels = host.value(WrongLabel(self.path))
@@ -165,10 +176,11 @@ class _FileStep(FactStep):
             return None
         return Change(f"set {', '.join(differences)}", before_after(differences), observed=digest)
 
-    def _write(self, change: Change, mode: str, owner: str, *, keep: bool = True) -> str:
-        """Return the script that writes the new content. `mode` and `owner` (user:group) are already quoted for sh.
+    def _build_write_script(self, change: Change, mode: str, owner: str, *, keep: bool = True) -> str:
+        """Return the sh text that replaces the file atomically. It fails if the file was changed since the plan.
 
-        With `keep`, the previous content is copied to the record's backup on the host.
+        `mode` and `owner` (user:group) are already quoted for sh. With `keep`, the script first copies the previous
+        content to the record's backup on the host.
         """
         content = change.content or b""
         return _WRITE_FILE.format(
@@ -202,7 +214,7 @@ class File(_FileStep):
 
     def __post_init__(self) -> None:
         check_path(self.path)
-        _attributes(self.mode, self.owner, self.group)
+        _normalize_attributes(self.mode, self.owner, self.group)
 
     @property
     def label(self) -> str:
@@ -226,28 +238,38 @@ class File(_FileStep):
         if self._is_kept_link(host, lambda _: self._bytes):
             return None
         present = self.present(host)
-        desired = _kept_attributes(host, self, present)
-        change = self._change(host, present, desired)
-        return change and replace(change, attributes=desired, hides_content=self.secret)
+        desired = _choose_attributes(host, self, present)
+        change = self._plan_content(host, present, desired)
+        if change is None:
+            return None
+        return replace(change, attributes=desired, hides_content=self.secret)
 
-    def _change(self, host: HostFacts, present: HostFile | None, desired: Mapping[str, str]) -> Change | None:
+    def _plan_content(self, host: HostFacts, present: HostFile | None, desired: Mapping[str, str]) -> Change | None:
+        """Return the change that creates the file, replaces its content, or sets its attributes; None if all agree.
+
+        `desired` holds the mode, owner and group.
+        """
         if present is None:
-            return Change("create", self._diff(None, ""), observed="absent", content=self._bytes)
-        attributes = compare_values(_current_attributes(present, desired), desired)
+            return Change("create", self._format_diff(None, ""), observed="absent", content=self._bytes)
+        attributes = compare_values(_extract_attributes(present, desired), desired)
         digest = host.need(FileDigest(self.path)) if present.content is None else sha256(present.content)
         irreversible = f"{self.path} is secret, so no copy of it is kept" if self.secret else ""
         if digest == sha256(self._bytes):
-            change = self._set(host, digest, attributes)
-            return change and replace(change, irreversible=irreversible)
-        diff = self._diff(present, digest) + before_after(attributes)
+            change = self._plan_attributes(host, digest, attributes)
+            if change is None:
+                return None
+            return replace(change, irreversible=irreversible)
+        diff = self._format_diff(present, digest) + before_after(attributes)
         return Change("replace content", diff, observed=digest, content=self._bytes, irreversible=irreversible)
 
     def reviewed(self, change: Change) -> Sequence[str]:
+        """Return what a reviewed plan must have had too: content and attributes, or for a secret file only the diff."""
         if self.secret:
             return change.additions
         return self._bytes.decode("utf-8", "backslashreplace"), self.mode, self.owner, self.group
 
-    def _diff(self, present: HostFile | None, digest: str) -> str:
+    def _format_diff(self, present: HostFile | None, digest: str) -> str:
+        """Return the diff of the content. A secret file shows none; one too large to fetch shows size and hash."""
         if self.secret:
             return "(secret content)\n"
         if present is None:
@@ -258,9 +280,10 @@ class File(_FileStep):
         return before_after({self.path: (current, described(self._bytes))})
 
     def script(self, change: Change) -> str:
-        mode, owner = map(quote, _mode_and_owner(self, change))
+        """Return the sh text that writes the file, or only sets its owner, mode and SELinux label."""
+        mode, owner = map(quote, _format_mode_and_owner(self, change))
         if change.content is not None:
-            return self._write(change, mode, owner, keep=not self.secret)
+            return self._build_write_script(change, mode, owner, keep=not self.secret)
         return "\n".join(
             [
                 f"set -e\np={quote(self.path)}",
@@ -278,6 +301,10 @@ class EditedFile(_FileStep):
     """
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that creates or edits the file, or corrects its SELinux label; None if nothing differs.
+
+        Raises StepFailed if the file is, or would be, larger than `CONTENT_CAP`.
+        """
         if self._is_kept_link(host, self._edited):
             return None
         present = self.present(host)
@@ -293,7 +320,7 @@ class EditedFile(_FileStep):
                 return None
             return Change("create", unified_diff(self.path, None, after), observed="absent", content=after)
         if after == before:
-            return self._set(host, sha256(before), {})
+            return self._plan_attributes(host, sha256(before), {})
         return Change("edit", unified_diff(self.path, before, after), observed=sha256(before), content=after)
 
     @abstractmethod
@@ -301,12 +328,13 @@ class EditedFile(_FileStep):
         """Return the desired content of a file that contains `before`. Raises StepFailed if it must not be edited."""
 
     def script(self, change: Change) -> str:
+        """Return the sh text that writes the edited content, or only restores the SELinux label."""
         if change.content is None:
             return f"set -e\np={quote(self.path)}\n{_RELABEL}"
         if change.observed == "absent":
-            return self._write(change, "0644", "root:root")
+            return self._build_write_script(change, "0644", "root:root")
         keep = f"set -e\nmode=$(stat -c %a {quote(self.path)}); owner=$(stat -c %u:%g {quote(self.path)})\n"
-        return keep + self._write(change, '"$mode"', '"$owner"')
+        return keep + self._build_write_script(change, '"$mode"', '"$owner"')
 
 
 @dataclass(frozen=True)
@@ -333,6 +361,7 @@ class Lines(EditedFile):
         return f"lines in {self.path}"
 
     def _edited(self, before: bytes) -> bytes:
+        """Return the content `before` with each of `lines` replaced, appended or removed."""
         # Bytes that are not UTF-8 are decoded to surrogates, and encoded back unchanged.
         kept = lines_of(before.decode("utf-8", "surrogateescape"))
         if kept and not kept[-1].endswith("\n"):
@@ -390,6 +419,7 @@ class Absent(FactStep):
         return (PathStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the removal of the file; None if it is absent. Raises StepFailed if it is not a regular file."""
         present = host.value(PathStatus(self.path))
         if present is None or present.kind == "link":  # no program finds a file at a dangling link
             return None
@@ -412,7 +442,7 @@ class Directory(FactStateStep):
 
     def __post_init__(self) -> None:
         check_path(self.path)
-        _attributes(self.mode, self.owner, self.group)
+        _normalize_attributes(self.mode, self.owner, self.group)
 
     @property
     def touches(self) -> frozenset[str]:
@@ -427,22 +457,28 @@ class Directory(FactStateStep):
         return (PathStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that creates the directory or corrects it, with the attributes that its script sets."""
         change = super().plan_on(host, pending)
-        return change and replace(change, attributes=_kept_attributes(host, self, host.value(PathStatus(self.path))))
+        if change is None:
+            return None
+        present = host.value(PathStatus(self.path))
+        return replace(change, attributes=_choose_attributes(host, self, present))
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return the current and the desired mode, owner and group. Raises StepFailed if it is not a directory."""
         present = host.value(PathStatus(self.path))  # a symbolic link to a directory is accepted
-        desired = _kept_attributes(host, self, present)
+        desired = _choose_attributes(host, self, present)
         if present is None:
             return compare_values({}, desired)
         if present.kind != "directory":
             raise StepFailed(f"{self.path} exists and is not a directory", "inspect the host; nothing was changed")
-        return compare_values(_current_attributes(present, desired), desired)
+        return compare_values(_extract_attributes(present, desired), desired)
 
     def rewrites(self, change: Change) -> Sequence[str]:
         return ()
 
     def script(self, change: Change) -> str:
-        path, (mode, owner) = quote(self.path), _mode_and_owner(self, change)
+        path = quote(self.path)
+        mode, owner = _format_mode_and_owner(self, change)
         mode = mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))
         return f"set -e\n{MAIN}mkdir -p {path}\n{MAIN}chown {quote(owner)} {path}\n{MAIN}chmod {mode} {path}\n"

@@ -23,7 +23,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.reset import describe_loss
-from runbook.services.mesos.slave.steps import gated
+from runbook.services.mesos.slave.steps import add_task_gate
 from runbook.steps import Service
 from runbook.steps.services import starts
 
@@ -164,7 +164,7 @@ def started_slave(forecast: Forecast) -> Service:
     """
     problem = forecast.problem or (forecast.flags.elsewhere if forecast.flags else "")
     if not (problem or forecast.abandons_tasks):
-        return gated(Service(SLAVE, has_guards=True), forecast, forecast.has_destroyed)
+        return add_task_gate(Service(SLAVE, has_guards=True), forecast, forecast.has_destroyed)
     text = problem or f"it has no registration: {describe_loss(forecast.tasks, forecast.executors)}"
     refusal = CheckOutcome(False, text, hint="start the slave with chapter 3, then run this again", final=True)
     claim = Precondition(f"the slave on {forecast.host} can start", lambda: refusal)

@@ -1,4 +1,9 @@
-"""A change: what a step has planned, for people, for its gates and for its script."""
+"""`Change` is what a step plans for one host: a description for people, and the input of the step's script.
+
+A *gate* is a named approval that the operator must give before the change is made; it shows the change's *consequence*.
+A *reviewed plan* is an earlier plan that approves gates in advance, as long as the change is still the same. A `Change`
+is frozen: its methods return copies.
+"""
 
 from __future__ import annotations
 
@@ -100,33 +105,36 @@ class Change:
         return not self.is_secret
 
     def with_gate(self, name: str, consequence: str = "") -> Change:
-        """Return the change with one more gate, which needs an approval of its own, and with its `consequence`."""
+        """Return a copy that also needs the gate `name`, with `consequence` appended to its own."""
         gate, *further = dict.fromkeys((*self.gates, name))
-        foreseen = self.foreseen_consequence and "; ".join(filter(None, [self.foreseen_consequence, consequence]))
+        foreseen = ""
+        if self.foreseen_consequence:
+            foreseen = "; ".join(filter(None, [self.foreseen_consequence, consequence]))
         consequence = "; ".join(filter(None, [self.consequence, consequence]))
         return replace(
             self, gate=gate, further_gates=tuple(further), consequence=consequence, foreseen_consequence=foreseen
         )
 
     def listing(self, *listings: TaskListing) -> Change:
-        """Return the change with more `listings`."""
+        """Return a copy with these lists of tasks added to its `listings`."""
         return replace(self, listings=(*self.listings, *listings))
 
     def covering(self, *names: str | None) -> Change:
-        """Return the change with gates that apply too, but are not asked: `gate` needs as many approvers as they do.
+        """Return a copy in which the approval of `gate` also covers the gates `names`.
 
-        If the change has no gate, the first name becomes its gate. None is ignored.
+        These are not asked separately, but `gate` needs as many approvers as they do. If the change has no gate, the
+        first name becomes its gate. None is ignored.
         """
         gate = self.gate or next(filter(None, names), None)
         covered = dict.fromkeys(name for name in (*self.covered_gates, *names) if name and name != gate)
         return replace(self, gate=gate, covered_gates=tuple(covered))
 
     def escalated(self, name: str) -> Change:
-        """Return the change behind the gate `name`, which stands for a worse case of its `gate` and covers that."""
+        """Return a copy whose gate is `name`, which stands for a worse case. Its approval covers the former gate."""
         return replace(self, gate=name).covering(self.gate)
 
     def requests(self) -> tuple[GateRequest, ...]:
-        """Return the question at each of `gates`."""
+        """Return one request for approval for each of `gates`. Only the first carries the `covered_gates`."""
         question = self.consequence or self.summary
         return tuple(
             GateRequest(name, question, self.evidence, () if position else self.covered_gates)
@@ -135,5 +143,5 @@ class Change:
 
     @property
     def additions(self) -> list[str]:
-        """The desired side of `diff`. The current side may hold values that never stay the same, such as a pid."""
+        """The added lines of `diff`, without `+`. Removed lines may hold values that keep changing, such as a pid."""
         return [line[1:] for line in self.diff.splitlines() if line.startswith("+")]

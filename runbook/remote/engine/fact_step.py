@@ -1,4 +1,12 @@
-"""Steps that plan from the facts of a host. `steps/permissions.py` is a short example."""
+"""The base classes for writing a step: the desired state of one thing on a host, planned from facts.
+
+A *fact* is a question about the host, such as the status of a path; `HostFacts` fetches and keeps the answers. A step
+compares them with the desired state, and returns a `Change`, which the engine makes once the operator has approved its
+*gates*. `steps/permissions.py` is a short example.
+
+The engine calls the methods of `Step`, whose `state` is a text that also carries the host's facts. The classes here
+take the facts out (`host_of`), and call the method of the same name that ends in `_on`.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +48,10 @@ class FactStep(Step):
         """
 
     def plan_ahead_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a change whose gates must be approved before the `pending` paths that this step `reads` change."""
+        """Return a change whose gates must be approved before earlier steps change the paths that this one `reads`.
+
+        The arguments are those of `plan_on`. By default there is no such change.
+        """
         return None
 
     def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
@@ -73,7 +84,8 @@ class FactStateStep(FactStep, StateStep):
         """
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        return self._change_for(compare_step(self, host, pending))
+        """Return the change for the values in which `compare_on` finds a difference; None if all agree."""
+        return self._plan_differences(compare_step(self, host, pending))
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         return self.compare_on(host_of(state), pending)

@@ -1,4 +1,15 @@
-"""A step: the desired state of one thing on a host. To write one, begin with `fact_step.py`."""
+"""A *step* describes the desired state of one thing on a host, such as a file, a package or a service.
+
+A step changes nothing itself. The engine takes it through these stages:
+
+1. Read: fetch its `needed_facts`, and run its `probe`, a sh text that prints what no fact shows.
+2. Plan: `plan` returns a `Change`, or None if the host is as desired.
+3. Approve: ask the operator at the *gates* of that change, and check its `preconditions`.
+4. Apply: run its `script`, then read and plan again to confirm that nothing differs.
+
+A *wave* is a group of steps on one host that are planned from one reading and applied in one SSH execution. `touches`,
+`reads` and `withholds` tell the engine how steps depend on each other. To write a step, begin with `fact_step.py`.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +89,10 @@ class Step(ABC):
         """Return the sh text that makes `change`. Any exit status but 0 is a failure."""
 
     def rewrites(self, change: Change) -> Sequence[str]:
-        """Return the files that `change` may write or remove. The host keeps them, for the rollback of a restart."""
+        """Return the files that `change` may write or remove. The host keeps copies, for the rollback of a restart.
+
+        By default, these are the paths in `touches`; none for a change with uploads.
+        """
         if change.uploads:
             return ()
         return sorted(path for path in self.touches if path.startswith("/"))
@@ -98,15 +112,24 @@ class Step(ABC):
         return ()
 
     def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
-        """Return a change whose gates must be approved before the `pending` paths that this step `reads` change."""
+        """Return a change whose gates must be approved before earlier steps change the paths that this one `reads`.
+
+        The arguments are those of `plan`. By default there is no such change.
+        """
         return None
 
     def with_choice(self, chosen: str) -> Step:
-        """Return the step that takes an earlier `Change.chosen` instead of choosing again. It has the same probe."""
+        """Return a step that reuses what a reviewed plan resolved (`Change.chosen`), such as the newest version.
+
+        It must have the same probe. By default, return this step unchanged.
+        """
         return self
 
     def reviewed(self, change: Change) -> Sequence[str]:
-        """Return what `change` writes. A reviewed plan approves its gate only if the plan had each of these texts."""
+        """Return the texts that `change` writes: by default, the added lines of its diff.
+
+        A reviewed plan approves the gate of the change only if the plan had each of these texts.
+        """
         return change.additions
 
 
@@ -126,10 +149,11 @@ class StateStep(Step):
         """
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return self._change_for(self.compare(state, pending))
+        return self._plan_differences(self.compare(state, pending))
 
-    def _change_for(self, compared: Differences) -> Change | None:
-        differences = {name: pair for name, pair in compared.items() if pair[0] != pair[1]}
+    def _plan_differences(self, compared: Differences) -> Change | None:
+        """Return the change for those of the compared values that differ; None if all agree."""
+        differences = {name: (current, desired) for name, (current, desired) in compared.items() if current != desired}
         return self.change(differences) if differences else None
 
     def change(self, differences: Differences) -> Change:

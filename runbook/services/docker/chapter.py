@@ -143,7 +143,7 @@ class DockerHosts(ChapterWithApps):
             host: replace(slave, docker=True, restarts=slave.restarts or not slave.docker)
             for host, slave in forecast.forecasts(self.site, hosts).items()
         }
-        destructive = rolling.destroying(foreseen)
+        destructive = rolling.restarts_end_tasks(foreseen)
         return hosts.apply(
             lambda host: slave_steps.start_steps(
                 self.site, host, foreseen[host.name], self.mode, destructive=destructive

@@ -152,7 +152,7 @@ class _SlaveRules(_MesosRules):
     def __init__(self, hosts: Hosts, role: Role) -> None:
         super().__init__(hosts, role)
         expected = forecasts(self.site, self.hosts)
-        self._rolling = rolling.RollingSlaves(self.site, self.hosts, expected, rolling.destroying(expected))
+        self._rolling = rolling.RollingSlaves(self.site, self.hosts, expected, rolling.restarts_end_tasks(expected))
 
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
         steps = self._rolling.steps(host) if step.running else mesos.without_slave(_without_roles(host))

@@ -1,4 +1,12 @@
-"""The desired settings of the daemons of Mesos, and the step that compares a daemon with them. Forecasts plan it."""
+"""The desired flags of a Mesos master or slave, and the steps that write them and restart the daemon.
+
+1. `desired_master` and `desired_slave` return the flags that the parameters ask for.
+2. The caller turns these into *edits*, each a change of one file or variable (`writing.edits_for`).
+3. `written` returns the steps that make the edits, and `daemon` the step that restarts the program after them.
+
+`program` is `mesos-master` or `mesos-slave`. Numbers such as 3.2 are sections of the runbook. No function here changes
+a host.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +39,10 @@ def parameters_of(site: Site, program: str) -> MesosMasterParameters | MesosSlav
 
 
 def desired_master(site: Site, host: HostParameters) -> DesiredSettings:
-    """Return the flags of a master that have parameters of their own (2.2.3 to 2.2.5)."""
+    """Return the desired values of the master's flags that have dedicated parameters (2.2.3 to 2.2.5), by name.
+
+    A value that the parameter `as_found` keeps for this host takes precedence.
+    """
     site = site.on(host)
     master = site.mesos.master
     flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
@@ -41,20 +52,25 @@ def desired_master(site: Site, host: HostParameters) -> DesiredSettings:
 
 
 def desired_slave(site: Site, host: HostParameters, *, docker: bool) -> DesiredSettings:
-    """Return the flags of a slave that have parameters of their own (3.2). `docker`: whether Docker is installed."""
+    """Return the desired values of the slave's flags that have dedicated parameters (3.2), by name.
+
+    A value that the parameter `as_found` keeps for this host takes precedence. `docker`: whether Docker is installed.
+    """
     site = site.on(host)
     flags = {"master": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": site.mesos.master.log_dir}
     return own_settings({**flags, **slave_flags(site, host, docker=docker)}) | found_settings(site, host, "mesos_slave")
 
 
 def written(site: Site, edits: Sequence[Edit], flags: Flags, *files: Step, with_url: bool = True) -> tuple[Step, ...]:
-    """Return the steps that make the edits of a daemon. `files`: as for `write`.
+    """Return the steps that write the `edits` of a daemon whose current settings are `flags`.
 
-    `with_url`: /etc/mesos/zk comes first, if the daemon reads it.
+    `files`: steps to use instead of the default one for the path that they touch.
+    `with_url`: the step for /etc/mesos/zk comes first, if the daemon reads that file.
     """
     lists = [ListFlag(edit.path, edit.value) for edit in edits if edit.name in LISTS and not edit.variable]
     directory = flags.source.directory
-    missing = [] if directory in (f"/etc/{MASTER}", f"/etc/{SLAVE}") else [Directory(directory)]  # in Apache's package
+    is_packaged = directory in (f"/etc/{MASTER}", f"/etc/{SLAVE}")
+    missing = [] if is_packaged else [Directory(directory)]  # Apache's package lacks its directory
     reads_url = with_url and (flags.names(ZK_FILE) or any(edit.text is None for edit in edits))
     url = connection_file(site, as_found=flags.names(ZK_FILE)) if reads_url else ()
     return (*url, *write(edits, flags, [*lists, *missing, *files]))
@@ -67,7 +83,10 @@ def daemon(
     edits: Sequence[Edit] = (),
     kind: Callable[..., ConfiguredDaemon] = ConfiguredDaemon,
 ) -> ConfiguredDaemon:
-    """Return the step of `kind` that keeps a program running after `edits`. It has neither a gate nor a guard."""
+    """Return the step that keeps a program running, and restarts it after `edits` or other changes of its files.
+
+    `kind` is the class of the step. The caller adds its preconditions, and any gate for tasks or the quorum.
+    """
     parameters, source = parameters_of(site, program), flag_source(program, site)
     paths = [source.home(name, None).path for name in sorted(source.own)] + [edit.path for edit in edits]
     return kind(
@@ -91,7 +110,10 @@ HostSettings = Callable[[HostParameters, Flags], Sequence[Step]]
 def settings_in_place(
     site: Site, hosts: Hosts | None, host: str, settings: HostSettings, change: Change, program: str
 ) -> CheckOutcome:
-    """Check the `settings` of a daemon, except those that are written before `change` is made."""
+    """Read a host, and check that its daemon's files are as the steps from `settings` would write them.
+
+    Files that earlier steps will write before `change` is made are left out. This is a precondition of a start.
+    """
     sections = "sections 2.2.3 to 2.2.5" if program == MASTER else "section 3.2"
     with connected(site, hosts) as reachable:
         member = next(member for member in site.hosts if member.name == host)

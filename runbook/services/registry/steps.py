@@ -193,7 +193,7 @@ class Htpasswd(EditedFile):
         return Change("edit", before_after(differences), observed=sha256(content), content=self._edited(content))
 
     def script(self, change: Change) -> str:
-        return self._write(change, "0600", "root:root")
+        return self._build_write_script(change, "0600", "root:root")
 
     def _edited(self, before: bytes) -> bytes:
         if self._matches(before):

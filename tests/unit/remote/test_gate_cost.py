@@ -19,7 +19,7 @@ from runbook.remote.gates.tasks import app_of, without_listings
 from runbook.services.docker.workload import Workload
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.slave.effect import Forecast
-from runbook.services.mesos.slave.steps import gated
+from runbook.services.mesos.slave.steps import add_task_gate
 from runbook.steps import Service
 
 UUID = "6d8339da-0193-48a8-ad63-b551401e0124"
@@ -89,7 +89,9 @@ def test_the_dialog_has_the_same_text_and_the_ids_below_it() -> None:
 def test_the_restart_of_a_slave_names_only_the_endangered_tasks() -> None:
     safe = TaskRecord(id=f"web.{UUID}", slave_id="S1", state="TASK_RUNNING")
     lost = TaskRecord(id=f"job.{UUID}", slave_id="S1", state="TASK_RUNNING", checkpointed=False)
-    service = gated(Service("mesos-slave"), Forecast("node1", "S1", tasks=(str(safe), str(lost)), live=(safe, lost)))
+    service = add_task_gate(
+        Service("mesos-slave"), Forecast("node1", "S1", tasks=(str(safe), str(lost)), live=(safe, lost))
+    )
     text, tasks = without_listings(service.consequence, service.listings)
     assert (UUID in text, [task.app for task in tasks]) == (False, ["/job"])
 

@@ -208,7 +208,11 @@ class _PrivateUrl(Lines):
         return super().plan_on(host, pending)
 
     def script(self, change: Change) -> str:
-        return self._write(change, "0600", "root:root") if change.observed == "absent" else super().script(change)
+        return (
+            self._build_write_script(change, "0600", "root:root")
+            if change.observed == "absent"
+            else super().script(change)
+        )
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,12 @@
-"""Chapter 3: the slaves of a site."""
+"""Chapter 3: install, configure and start the Mesos slaves of a site, and check them.
+
+Each method with `@section` is one cell of the chapter's notebook. A section changes hosts only in mode `apply`; in
+`plan` and `verify` it reports what differs. `start` is the section that writes flags and restarts slaves, through
+`rolling.roll_out`.
+
+A *forecast* predicts what a slave will do with its new settings. A *reset* deletes a slave's stored registration, so
+that it loses its tasks and gets a new id. A *gate* is an approval that the operator must give.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +66,7 @@ class MesosSlaves(MesosChapter):
     @section("3.2 forecast", "Effect of the new settings on each slave")
     def foresee(self) -> Table:
         """Return what the new settings will do to each slave: nothing, a restart, a first registration, or a reset."""
-        self._foreseen = forecast.forecasts(self.site, self.members.managed())
+        self._foreseen = forecast.forecasts(self.site, self.members.managed())  # kept for `start`
         return effect.table(self._foreseen.values())
 
     @section("3.2", "Configure and start, one slave at a time")
@@ -72,7 +80,10 @@ class MesosSlaves(MesosChapter):
         return rolling.roll_out(self.site, self.members, recent=self._take_recent_forecasts())
 
     def _take_recent_forecasts(self) -> Mapping[str, effect.Forecast] | None:
-        """Return the forecasts of `foresee` if it has just run. They are used at most once."""
+        """Return the forecasts that `foresee` stored, and clear them so that they are used at most once.
+
+        Return None unless `foresee` was the previous section of a run without a person, because they may be outdated.
+        """
         foreseen = self._foreseen
         self._foreseen = None
         if not is_batch():  # a person may wait between two cells
@@ -104,14 +115,14 @@ class MesosSlaves(MesosChapter):
         work_dir = directories(self.site, SLAVE, "work_dir")
         flags = Flags.ask(work_dir.source, self.members)
 
-        def end(host: HostParameters) -> list[Step]:
+        def steps_for(host: HostParameters) -> list[Step]:
             try:
                 work_dirs = (*work_dir.of(flags[host.name]), self.site.on(host).mesos.slave.work_dir, DEFAULT_WORK_DIR)
             except StepFailed as error:
                 return [RefusedSettings.because(SLAVE, error)]
             return [EndLeftoverTasks(tuple(dict.fromkeys(work_dirs)))]
 
-        return self.members.apply(end, name="executors of earlier slaves")
+        return self.members.apply(steps_for, name="executors of earlier slaves")
 
     @section("3.3", "Resources that the slaves offer")
     def offers(self) -> CheckResult:

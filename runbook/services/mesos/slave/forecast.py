@@ -1,7 +1,12 @@
-"""Forecast, before any change, what a slave will do with new settings: continue, register, or refuse to start.
+"""Forecast, before any change, what a Mesos slave will do with new settings: continue, register, or refuse to start.
 
-Begin with `forecasts`. For each host it finds the current registration (`registration`), the settings to write, whether
-they need a restart, and the tasks at stake. The result is a `Forecast` (`effect`).
+A slave stores its *registration* in its work_dir: its id, and the resources, attributes and name that the masters know.
+It refuses to start with settings that differ from these. Without a registration it gets a new id, and abandons the
+tasks of the old one.
+
+Begin with `forecasts`. For each host it finds the registration, the *edits* of files that the new settings need,
+whether they need a restart, and the tasks at stake. The result is a `Forecast` (`effect.py`). The functions here read
+hosts, slaves and the leading master, and change nothing.
 """
 
 from __future__ import annotations
@@ -69,13 +74,15 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     def foresee(facts: HostFacts) -> Forecast:
         host = members[facts.name]
         facts.load([*daemon(site, SLAVE, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
-        state = _slave_state(site, host) if _runs(site, facts) else None
+        state = _fetch_slave_state(site, host) if _is_slave_running(site, facts) else None
         return forecast_host(site, host, facts, state, tasks, upgraded=host.name in upgraded)
 
-    made = [
-        Forecast(name, problem=str(forecast)) if isinstance(forecast, Unknown) else forecast
-        for name, forecast in hosts.examine(foresee).items()
-    ]
+    made = []
+    for name, answer in hosts.examine(foresee).items():
+        if isinstance(answer, Unknown):
+            made.append(Forecast(name, problem=str(answer)))
+        else:
+            made.append(answer)
     destructive = any(forecast.has_destroyed for forecast in made)
     return {
         forecast.host: replace(forecast, live=live.get(forecast.slave_id, ()), destructive=destructive)
@@ -83,15 +90,20 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     }
 
 
-def _unit(facts: HostFacts) -> UnitState:
+def _read_unit(facts: HostFacts) -> UnitState:
+    """Return the state of the slave's systemd unit; `NO_UNIT` if the host has none."""
     return facts.value(Unit(SLAVE)) or NO_UNIT
 
 
-def _runs(site: Site, facts: HostFacts) -> bool:
-    return _unit(facts).active == "active" or Flags.read(flag_source(SLAVE, site), facts).launch.process is not None
+def _is_slave_running(site: Site, facts: HostFacts) -> bool:
+    """Return whether the slave's unit is active, or a slave process runs in some other way."""
+    return (
+        _read_unit(facts).active == "active" or Flags.read(flag_source(SLAVE, site), facts).launch.process is not None
+    )
 
 
-def _slave_state(site: Site, host: HostParameters) -> State | None:
+def _fetch_slave_state(site: Site, host: HostParameters) -> State | None:
+    """Ask the slave of a host for its state over HTTP; return None if that fails."""
     with MesosSlave.of(site, host) as slave:
         try:
             return slave.state()
@@ -104,7 +116,7 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
 
     The slaves are queried concurrently.
     """
-    states = run_concurrently(partial(_slave_state, site), hosts, name="slave")
+    states = run_concurrently(partial(_fetch_slave_state, site), hosts, name="slave")
     return {host.name: answer for host, answer in zip(hosts, states, strict=True) if answer is not None}
 
 
@@ -117,21 +129,22 @@ def forecast_host(
     *,
     upgraded: bool = False,
 ) -> Forecast:
-    """Return the forecast for the slave of one host.
+    """Return the forecast for the slave of one host. An error in reading it becomes the forecast's `problem`.
 
-    `facts`: a reading of the host. `state`: the state that the slave reports; None if it does not
-    answer. `tasks`: the descriptions of the tasks on each slave, by slave id; None if no master leads.
-    `upgraded`: whether its package will be replaced.
+    facts: a reading of the host.
+    state: the state that the slave reports; None if it does not answer.
+    tasks: the descriptions of the tasks on each slave, by slave id; None if no master leads.
+    upgraded: whether its package will be replaced.
     """
     flags = None
     try:
         flags = Flags.read(flag_source(SLAVE, site), facts)
-        return _forecast(site.on(host), host, facts, state, tasks or {}, flags, upgraded)
+        return _build_forecast(site.on(host), host, facts, state, tasks or {}, flags, upgraded)
     except RunbookError as error:
         return Forecast(host.name, docker=isinstance(facts[_DOCKER], Found), problem=error.message, flags=flags)
 
 
-def _forecast(
+def _build_forecast(
     site: Site,
     host: HostParameters,
     facts: HostFacts,
@@ -140,6 +153,10 @@ def _forecast(
     flags: Flags,
     upgraded: bool,
 ) -> Forecast:
+    """Compare a slave's registration with its new settings, and return the forecast. Raises RunbookError.
+
+    The arguments are those of `forecast_host`. `flags` has the slave's current settings.
+    """
     (work_dir,) = directories(site, SLAVE, "work_dir").of(flags)
     facts.load(StoredRegistration.needed_facts(work_dir))
     docker = facts.value(_DOCKER) is not None
@@ -147,13 +164,13 @@ def _forecast(
     registration = StoredRegistration.read(site, facts, flags, work_dir, state)
 
     flags = replace(seen_from(site, host, flags), hostname=registration.hostname)
-    settings = _new_settings(site, host, flags, docker)
+    settings = _plan_new_settings(site, host, flags, docker)
     restarts = _needs_start(site, host, facts, flags, settings) or upgraded
 
     slave_id = registration.slave_id
     forecast = Forecast(host.name, slave_id, restarts, work_dir=work_dir, docker=docker, flags=flags)
     if not slave_id:
-        abandoned = _abandoned_tasks(registration, state, tasks, workload)
+        abandoned = _find_abandoned_tasks(registration, state, tasks, workload)
         return replace(forecast, tasks=abandoned, executors=workload.running(), executor_listings=workload.listings())
 
     if is_computed(settings.values):  # there is nothing to compare the registered settings with
@@ -164,16 +181,16 @@ def _forecast(
         differences=registration.conflicts(facts, flags, settings.values),
         tasks=tasks.get(slave_id),  # a slave that is not listed may still run tasks
         unified_cgroup=_misreads_cgroups(site) and _has_unified_cgroup(facts),
-        has_destroyed=_has_destroyed(site, facts),
+        has_destroyed=_has_restart_ended_tasks(site, facts),
         executors=workload.running(slave_id),
         executor_listings=workload.listings(slave_id),
         unit_ends_tasks=workload.has_executor_in(SLAVE) and _kills_cgroup(flags),
         refusal=settings.refusal,
     )
-    if settings.refusal or not restarts or _unit(facts).load != "loaded":
+    if settings.refusal or not restarts or _read_unit(facts).load != "loaded":
         return forecast
     try:
-        return replace(forecast, start=_planned_start(site, host, facts, settings.edits))
+        return replace(forecast, start=_plan_start(site, host, facts, settings.edits))
     except StepFailed as error:
         return replace(forecast, refusal=error.message)
 
@@ -185,14 +202,18 @@ def slave_edits(site: Site, host: HostParameters, flags: Flags, *, docker: bool)
 
 @dataclass(frozen=True)
 class _NewSettings:
-    """The `values` of a slave's next start, the `edits` that change one, and why nothing may be written."""
+    """The `values` of a slave's next start, and the `edits` that change one. `refusal`: why nothing may be written."""
 
     values: Mapping[str, str]
     edits: Sequence[Edit]
     refusal: str
 
 
-def _new_settings(site: Site, host: HostParameters, flags: Flags, docker: bool) -> _NewSettings:
+def _plan_new_settings(site: Site, host: HostParameters, flags: Flags, docker: bool) -> _NewSettings:
+    """Return the settings that the slave will have, and the edits that change a value.
+
+    If the edits are refused, return the settings as they are, with the reason in `refusal`.
+    """
     refusal = ""
     try:
         edits = slave_edits(site, host, flags, docker=docker)
@@ -207,7 +228,7 @@ def _new_settings(site: Site, host: HostParameters, flags: Flags, docker: bool) 
 
 def _needs_start(site: Site, host: HostParameters, facts: HostFacts, flags: Flags, settings: _NewSettings) -> bool:
     """Return whether the slave will be started or restarted, apart from an upgrade. Raises StepFailed."""
-    if _unit(facts).load != "loaded" and not flags.elsewhere:
+    if _read_unit(facts).load != "loaded" and not flags.elsewhere:
         return True  # it is still to be installed
     if settings.refusal:
         return False
@@ -216,10 +237,10 @@ def _needs_start(site: Site, host: HostParameters, facts: HostFacts, flags: Flag
     return is_due_already or bool(settings.edits)
 
 
-def _abandoned_tasks(
+def _find_abandoned_tasks(
     registration: StoredRegistration, state: State | None, tasks: Mapping[str, tuple[str, ...]], workload: MesosWorkload
 ) -> tuple[str, ...] | None:
-    """Return the tasks that a slave without a registration loses at its start; None if no leader can list them."""
+    """Return the tasks that a slave without a registration loses at its start; None if they cannot be listed."""
     listed: tuple[str, ...] | None = ()
     running_id = state.get("id") if state else None
     if running_id and not registration.linked_id:  # its work_dir was cleared while it ran
@@ -229,29 +250,39 @@ def _abandoned_tasks(
     return listed
 
 
-def _planned_start(site: Site, host: HostParameters, facts: HostFacts, edits: Sequence[Edit]) -> Change | None:
-    """Plan the start or restart of a slave after these edits, with the step that will make it. Raises StepFailed."""
+def _plan_start(site: Site, host: HostParameters, facts: HostFacts, edits: Sequence[Edit]) -> Change | None:
+    """Return the start or restart that the slave's step will plan after these edits, with its gates.
+
+    Raises StepFailed if the step would refuse it.
+    """
     service = daemon(site, SLAVE, host, edits)
     pending = frozenset({package_mark(service.package), *(edit.path for edit in edits)})  # the mark makes it due
     return plan_alone(service, facts, pending)
 
 
 def _has_unified_cgroup(facts: HostFacts) -> bool:
+    """Return whether the host's processes have the cgroup line `0::`, which shows a mounted cgroup v2 hierarchy."""
     return re.search("(?m)^0::", facts.need(OWN_CGROUPS).text) is not None
 
 
-def _has_destroyed(site: Site, facts: HostFacts) -> bool:
+def _has_restart_ended_tasks(site: Site, facts: HostFacts) -> bool:
+    """Return whether an earlier restart of this slave ended tasks, according to `ENDED_TASKS` or to its log."""
     if facts.value(PathStatus(ENDED_TASKS)) is not None:
         return True
     return bool(logged_lines(facts, directories(site, SLAVE, "log_dir"), site.mesos.slave_program, [DESTROYED]))
 
 
 def _kills_cgroup(flags: Flags) -> bool:
+    """Return whether the unit's KillMode makes a stop end every process in its cgroup, and not only the slave."""
     start = flags.launch.next_start
     return start is not None and start.kill_mode in ("control-group", "mixed")
 
 
 def _misreads_cgroups(site: Site) -> bool:
-    """Return whether the site's slaves fail on the cgroup line `0::`, as 0.28.0 was seen to."""
+    """Return whether the site's version of Mesos fails on the cgroup line `0::`, as 0.28.0 was seen to.
+
+    The parameter `allow_cgroup_v2` turns this check off.
+    """
     version = version_numbers(site.mesos.version)
-    return version < _READS_CGROUP_V2.get(version[:2], (1, 5)) and not site.mesos.slave.allow_cgroup_v2
+    first_fixed = _READS_CGROUP_V2.get(version[:2], (1, 5))
+    return version < first_fixed and not site.mesos.slave.allow_cgroup_v2

@@ -1,4 +1,9 @@
-"""The preconditions of every start and restart of a slave."""
+"""The preconditions of every start and restart of a Mesos slave.
+
+The engine evaluates a *precondition* just before it makes a change, after the operator has approved the change's
+*gates*. A *forecast* predicts, from a reading of the host, what the slave will do with its settings. A *reset* deletes
+the slave's stored registration, without which Mesos refuses other resources or attributes.
+"""
 
 from __future__ import annotations
 
@@ -25,14 +30,19 @@ Observer = Callable[[Forecast], None]
 _ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
 
 
-def led(site: Site) -> Precondition:
-    """Return the precondition of whatever interrupts a slave: it can register again only with a working leader."""
+def leader_precondition(site: Site) -> Precondition:
+    """Return the precondition that a master leads. Without a leader, a restarted slave cannot register."""
     return Precondition("a master leads", lambda: MasterEnsemble.ask(site).led())
 
 
 @dataclass(frozen=True)
 class SlaveGuard:
-    """What must hold before a slave is started. `observe` gets the forecast that is made just before the start."""
+    """Called with a host's name and a change of its slave, it returns the preconditions of that change.
+
+    settings: returns the steps for the files that the slave must have.
+    hosts: open connections to use; without them, each check opens its own.
+    observe: gets the forecast that is made just before the start.
+    """
 
     site: Site
     settings: HostSettings
@@ -40,6 +50,10 @@ class SlaveGuard:
     observe: Observer | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the preconditions of a start: the files are written, a master leads, and Mesos accepts the settings.
+
+        A stop or a rollback has none.
+        """
         if not starts(change):
             return ()
         if change.is_rollback:  # the former settings are those of its registration
@@ -47,12 +61,15 @@ class SlaveGuard:
         has_settings = partial(settings_in_place, self.site, self.hosts, host, self.settings, change, SLAVE)
         return (
             Precondition(f"{SLAVE} on {host} has its settings", has_settings),
-            led(self.site),
-            Precondition(f"Mesos accepts the settings of {host}", partial(self._is_accepted, host, change)),
+            leader_precondition(self.site),
+            Precondition(f"Mesos accepts the settings of {host}", partial(self._check_forecast, host, change)),
         )
 
-    def _is_accepted(self, host: str, change: Change) -> CheckOutcome:
-        """Check that the start costs no task without a gate, as far as a new forecast shows."""
+    def _check_forecast(self, host: str, change: Change) -> CheckOutcome:
+        """Make a new forecast, and check that Mesos accepts the settings and that no task ends without a gate.
+
+        If the check holds, pass the forecast to `observe`, unless a reset comes first.
+        """
         with connected(self.site, self.hosts) as hosts:
             forecast = forecasts(self.site, hosts.only(host))[host]
         ask_for_reset = _ASK_FOR_RESET.format(self.site.mesos.slave_program)
@@ -74,3 +91,6 @@ class SlaveGuard:
         if self.observe is not None:
             self.observe(forecast)  # these are the tasks that must still run after the restart
         return CheckOutcome(True, "no known setting differs from its registration")
+
+
+led = leader_precondition  # the released name

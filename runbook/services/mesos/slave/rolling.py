@@ -1,4 +1,9 @@
-"""Configure and start slaves one at a time, and check that each one kept its tasks. Used by chapters 3 and 5."""
+"""Configure and start Mesos slaves one at a time, and check that each one kept its tasks. Begin with `roll_out`.
+
+A *forecast* predicts, from a reading of a slave's host, what its restart will do, and lists the tasks that run there. A
+*gate* is an approval that the operator must give, here for a restart that may end tasks. Chapters 3 and 5 use this
+module.
+"""
 
 from __future__ import annotations
 
@@ -46,10 +51,10 @@ from runbook.steps import Absent, File
 def roll_out(
     site: Site, hosts: Hosts, *, upgrade: bool = False, recent: Mapping[str, Forecast] | None = None
 ) -> ApplyResult:
-    """Configure and start the slaves of these hosts, one at a time.
+    """Configure and start the slaves of these hosts, one at a time, and return the result of each step.
 
     The next slave follows when this one is registered and its tasks still run. A start that may end tasks needs the
-    gate `interrupt-tasks` (`gated`). If the last restart of any slave ended a task, that is every start with tasks.
+    gate `interrupt-tasks`. If the last restart of any slave ended a task, every start with tasks needs it.
 
     Chapter 5 calls this again after installing Docker: until then, slaves run without the containerizer `docker`.
     `upgrade`: each host first gets the package of the parameters.
@@ -59,8 +64,10 @@ def roll_out(
     if hosts.mode is not Mode.VERIFY:  # an approval must rest on a new forecast
         recent = None
     expected = dict(recent or forecasts(site, hosts))
-    refused = _refused_slaves(site, hosts, expected)
-    slaves = RollingSlaves(site, hosts, expected, destructive=destroying(expected), upgrade=upgrade, refused=refused)
+    refused = _find_refusals(site, hosts, expected)
+    slaves = RollingSlaves(
+        site, hosts, expected, destructive=restarts_end_tasks(expected), upgrade=upgrade, refused=refused
+    )
     return hosts.rolling(
         slaves.steps,
         until=slaves.is_back,
@@ -80,7 +87,7 @@ def _is_unused(site: Site, host: HostFacts) -> bool:
     return host.value(PathStatus(f"{work_dir}/meta")) is None
 
 
-def _refused_slaves(site: Site, hosts: Hosts, expected: Mapping[str, Forecast]) -> Mapping[str, StepFailed]:
+def _find_refusals(site: Site, hosts: Hosts, expected: Mapping[str, Forecast]) -> Mapping[str, StepFailed]:
     """Return why a slave must not be changed, by host name, from the flags that the forecasts have read."""
     source = flag_source(SLAVE, site)
     flags = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in expected.items()}
@@ -91,7 +98,7 @@ def rollback_after(site: Site) -> float:
     """Return the seconds for which a restarted slave is awaited before its rollback: 30 with the defaults of Mesos.
 
     The leader removes a slave, and with it its tasks, after a number of pings without an answer. The rest of that time
-    is left for the rollback. A slave that is well may need 15 s, however impatient the leader is.
+    is left for the rollback. A healthy slave may need 15 s, however short the leader's timeout is.
     """
     cluster = Registrations.ask(site).cluster
     flags = {"slave_ping_timeout": "15secs", "max_slave_ping_timeouts": "5"}
@@ -101,17 +108,17 @@ def rollback_after(site: Site) -> float:
     return max(0.4 * removal, 15.0)
 
 
-def destroying(expected: Mapping[str, Forecast]) -> bool:
-    """Return whether these forecasts show that the restart of a slave ends tasks on this cluster."""
+def restarts_end_tasks(expected: Mapping[str, Forecast]) -> bool:
+    """Return whether any of these forecasts shows that an earlier restart of a slave has ended tasks."""
     return any(forecast.has_destroyed for forecast in expected.values())
 
 
 @dataclass
 class RollingSlaves:
-    """One rolling change of slaves: what `Hosts.rolling` calls for each host.
+    """The state of one rolling change of slaves, and the callbacks that `Hosts.rolling` calls for each host.
 
-    It applies the `steps` of a host, waits until the slave `is_back`, and continues while the earlier slaves
-    `are_registered`. A slave is rolled back unless it `works`.
+    `Hosts.rolling` applies the `steps` of a host, and waits until the slave `is_back`. It continues only while the
+    earlier slaves `are_registered`. It rolls a slave back unless it `works`.
 
     unused: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
     destructive: whether restarts are known to end tasks.
@@ -130,7 +137,7 @@ class RollingSlaves:
     _reported_losses: set[str] = field(default_factory=set, init=False)  # the names of their hosts
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
-        """Return the steps of a host, according to its current state."""
+        """Return the steps that configure and start the slave of a host. This uses up its forecast in `unused`."""
         forecast = self._take_forecast(host.name)
         named_at_gate = {task.id for task in forecast.endangered(self.destructive)}
         return start_steps(
@@ -139,22 +146,25 @@ class RollingSlaves:
             forecast,
             self.hosts.mode,
             hosts=self.hosts,
-            observe=partial(self._note_restart, named_at_gate),
+            observe=partial(self._record_restart, named_at_gate),
             destructive=self.destructive,
             upgrade=self.upgrade,
             refusal=self.refused.get(host.name),
         )
 
     def _take_forecast(self, host: str) -> Forecast:
-        """Return the unused forecast of a host, or else a new one."""
+        """Remove the forecast of a host from `unused` and return it. If there is none, read the host for a new one.
+
+        The forecast of a host that this run does not change stays in `unused`.
+        """
         if host not in self.unused:
             return forecasts(self.site, self.hosts.only(host))[host]
         if not self.hosts.targets.include(host):  # this run does not change it, so its forecast stays valid
             return self.unused[host]
         return self.unused.pop(host)
 
-    def _note_restart(self, named_at_gate: set[str], before: Forecast) -> None:
-        """Keep the forecast that `SlaveGuard` makes just before a restart, for `is_back`."""
+    def _record_restart(self, named_at_gate: set[str], before: Forecast) -> None:
+        """Store in `restarted` the forecast made just before a restart, and the tasks that its gate named."""
         self.restarted[before.host] = (before, named_at_gate)
 
     def are_registered(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
@@ -162,14 +172,21 @@ class RollingSlaves:
         return Registrations.ask(self.site).registered([host.name for host in hosts], or_deactivated=True)
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
-        """Check that a slave is registered, and that its restart has ended no task without an approval."""
+        """Check that a slave is registered, and that its restart has ended no task without an approval.
+
+        After a restart, this also records the ended tasks on the host (`_check_tasks`).
+        """
         registered = registration(self.hosts.only(host.name), or_deactivated=True)
         if not registered.holds or host.name not in self.restarted:
             return registered
         return self._check_tasks(host, registered)
 
     def _check_tasks(self, host: HostParameters, registered: CheckOutcome) -> CheckOutcome:
-        """Look for the tasks from before the restart in the log of the slave and in the list of the leader."""
+        """Check that the restart ended no task that its gate did not name, by the slave's log and the leader's list.
+
+        This updates the host's file `ENDED_TASKS`, and adds the host to `_reported_losses` if any task has ended.
+        `registered` is the outcome of the registration check, which a success extends.
+        """
         before, named_at_gate = self.restarted[host.name]
         if not before.live:
             return registered
@@ -188,7 +205,7 @@ class RollingSlaves:
         if registrations.cluster is None or host.name not in registrations.slaves:
             return registrations.registered([host.name])
         ended = ended_tasks(before.live, registrations.cluster, destroyed)
-        self._remember(before, ended)
+        self._save_ended_tasks(before, ended)
 
         if not ended:
             text = f"{registered.text}; none of its {plural(len(before.live), 'task')} was lost"
@@ -200,9 +217,9 @@ class RollingSlaves:
         return CheckOutcome(were_approved, text, hint=hint, final=True)
 
     def works(self, host: HostParameters) -> CheckOutcome:
-        """Check that a slave is registered, and report on its tasks. A rollback brings back none that has ended.
+        """Check that a slave is registered. Lost tasks do not fail this check, because a rollback brings none back.
 
-        Like `is_back`, it notes on the host which tasks the restart has ended.
+        Like `is_back`, it records the ended tasks on the host. It emits a warning for a loss not yet reported.
         """
         outcome = registration(self.hosts.only(host.name), or_deactivated=True)
         if not outcome.holds or host.name not in self.restarted:
@@ -214,11 +231,18 @@ class RollingSlaves:
         return replace(outcome, text=tasks.text)
 
     @part_of_a_change()
-    def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
-        """Keep on the host, for later runs, whether its restart ended tasks that should have survived."""
+    def _save_ended_tasks(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
+        """Write the `ended` tasks that should have survived to the file `ENDED_TASKS` on the host, for later runs.
+
+        Remove that file if an earlier restart ended tasks, and this one ended none.
+        """
         host = self.hosts.only(before.host)
         name = "tasks that the restart ended"
-        if lost := "".join(f"{task}\n" for task in ended if task.checkpointed):
+        lost = "".join(f"{task}\n" for task in ended if task.checkpointed)
+        if lost:
             host.apply([File(ENDED_TASKS, lost)], name=name)
         elif before.has_destroyed and not ended:
             host.apply([Absent(ENDED_TASKS)], name=name)
+
+
+destroying = restarts_end_tasks  # the released name

@@ -1,4 +1,12 @@
-"""The desired state of a host that runs a mesos-slave (document 3.1 to 3.3). `mesos.steps` explains the order."""
+"""Build the steps that configure and start the Mesos slave of one host (document 3.1 to 3.3).
+
+Begin with `start_steps`; `mesos.steps` explains their order. The functions only return steps, which the engine plans
+and applies later.
+
+A *forecast* predicts what the slave will do with its new settings, and which tasks that costs. A *reset* deletes the
+slave's stored registration, so that it loses its tasks and gets a new id. A *gate* is an approval that the operator
+must give.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +30,7 @@ from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.master.steps import without_master
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import slave_edits
-from runbook.services.mesos.slave.guards import Observer, SlaveGuard, led
+from runbook.services.mesos.slave.guards import Observer, SlaveGuard, leader_precondition
 from runbook.services.mesos.slave.packaging import SlavePackaging
 from runbook.services.mesos.slave.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
 from runbook.services.mesos.steps import drift, install
@@ -46,19 +54,21 @@ def slave_service(
     that need a reset. `hosts` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
     """
 
-    def required(member: HostParameters, flags: Flags) -> Sequence[Step]:
+    def build_required_files(member: HostParameters, flags: Flags) -> Sequence[Step]:
+        """Return the steps for the files that a slave must have before it may start."""
         desired = dict(desired_slave(site, member, docker=True))
         del desired["containerizers"]  # they depend on whether Docker is installed
         return written(site, edits_for(desired, flags), flags)
 
-    guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
+    guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, build_required_files, hosts, observe))
     return replace(daemon(site, SLAVE, host, edits), guard=guard, has_guards=True)
 
 
-def gated(service: Service, forecast: Forecast, destructive: bool = False) -> Service:
-    """Return the service of a slave with the gate that its start or restart needs, if any.
+def add_task_gate(service: Service, forecast: Forecast, destructive: bool = False) -> Service:
+    """Return a copy of a slave's `service` with a gate for the tasks that its start may end; without any, `service`.
 
-    `destructive`: restarts are known to end tasks (`destroying`).
+    The gate is `reset-slave-metadata` if the slave abandons tasks under a new id, and otherwise `interrupt-tasks`.
+    `destructive`: earlier restarts are known to have ended tasks.
     """
     listings = forecast.listings(destructive)
     if forecast.abandons_tasks:
@@ -84,31 +94,35 @@ def start_steps(
     """Return the steps that configure and start the slave of a host.
 
     If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. The
-    tasks on the host end before the slave gets a new id. Without a forecast nothing is changed. `hosts` and
-    `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
-    `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
-    `refusal`: why this slave must not be changed.
+    tasks on the host end before the slave gets a new id. If the forecast has a `problem`, the only step is one that
+    fails with it.
+
+    hosts, observe: see `SlaveGuard`.
+    destructive: earlier restarts are known to have ended tasks.
+    upgrade: the package comes first. A plan always includes it, because it may not be installed yet.
+    refusal: why this slave must not be changed.
     """
     site = site.on(host)
     if forecast.problem:
         message = f"could not determine the effect of the settings: {forecast.problem}"
         return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
     flags = forecast.flags or seen_from(site, host, Flags.unread(flag_source(SLAVE, site)))
-    reset = _reset_steps(site, forecast)
+    reset = _build_reset_steps(site, forecast)
     if flags.elsewhere and (reset or upgrade):  # both would act on the package's unit, which does not run this slave
         return (OwnUnit(flags.source),)
 
-    def planned() -> Sequence[Step]:
+    def build_steps() -> Sequence[Step]:
+        """Return the steps in order: package, reset, files of flags, and the service. Raises StepFailed."""
         edits = slave_edits(site, host, flags, docker=forecast.docker)
         service: Service = slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
-        service = _with_task_gate(service, forecast, destructive)
+        service = _add_gate_unless_reset(service, forecast, destructive)
         if reset:
             service = replace(service, irreversible="the slave's registration is reset")
         if forecast.may_be_removed:
             service = replace(service, may_end_once=True)
         package: Sequence[Step] = ()
         if upgrade or mode is Mode.PLAN:
-            package = install(site, UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [led(site)]))
+            package = install(site, UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [leader_precondition(site)]))
         return (
             *package,
             SlavePackaging(site.mesos),
@@ -120,11 +134,14 @@ def start_steps(
             *without_master(host, site),
         )
 
-    return unless_refused(flags, planned, refusal)
+    return unless_refused(flags, build_steps, refusal)
 
 
-def _reset_steps(site: Site, forecast: Forecast) -> Sequence[Step]:
-    """Return the steps that prepare a slave for a new id; none if it keeps its id or is not started."""
+def _build_reset_steps(site: Site, forecast: Forecast) -> Sequence[Step]:
+    """Return the steps that end a slave's tasks and delete its registration, as far as its new id needs that.
+
+    There are none if it keeps its id or is not started.
+    """
     end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
     if forecast.needs_reset:
         remove_registration = ResetSlaveMetadata(
@@ -132,7 +149,7 @@ def _reset_steps(site: Site, forecast: Forecast) -> Sequence[Step]:
             forecast.slave_id,
             forecast.differences,
             forecast.tasks,
-            requires=(led(site),),
+            requires=(leader_precondition(site),),
             listings=forecast.listings(),
         )
         return (end_tasks, remove_registration)
@@ -141,12 +158,15 @@ def _reset_steps(site: Site, forecast: Forecast) -> Sequence[Step]:
     return ()
 
 
-def _with_task_gate(service: Service, forecast: Forecast, destructive: bool) -> Service:
-    """Add the gate for the tasks that the start may end, unless the steps of a reset ask for them."""
+def _add_gate_unless_reset(service: Service, forecast: Forecast, destructive: bool) -> Service:
+    """Return `service` with the gate for the tasks that its start may end, unless a reset already asks for them."""
     if forecast.needs_reset:
         return service
     if forecast.slave_id:
-        return gated(service, forecast, destructive)
+        return add_task_gate(service, forecast, destructive)
     if forecast.restarts:  # under a new id it recovers no task, so what earlier restarts did is irrelevant
-        return gated(service, forecast)
+        return add_task_gate(service, forecast)
     return service
+
+
+gated = add_task_gate  # the released name
