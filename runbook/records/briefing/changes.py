@@ -1,4 +1,9 @@
-"""What a run has changed, or found to differ."""
+"""The part of the briefing that lists what a run has changed, or found to differ.
+
+The *briefing* is the report that is printed when a run ends. It is built from the run's *record* (`ShownRecord`). A
+`SharedChange` is one step with all hosts on which it had the same status; its `word` is that status, such as `changed`,
+`would change` or `drift`. The functions here return `Line`s, and print nothing.
+"""
 
 from __future__ import annotations
 
@@ -16,39 +21,46 @@ from runbook.views.lines import Line
 from runbook.views.marks import MARKS
 
 ROOM = 16
-"""Maximum number of lines for the changes that were made. What is still to be decided on is never summed up."""
+"""Maximum number of lines for the changes that were made. Differences that remain are always listed in full."""
 ROOM_BESIDE_FAILURE = 6
 TEXTS = 5
 """Maximum number of different texts that are shown for one step."""
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield each change once, with the hosts that share it, and then each difference."""
+    """Yield the lines for the changes that were made, then for the differences that remain, then for other drift."""
     changes = shared_changes(record)
-    yield from _made(record, [change for change in changes if change.word == Status.CHANGED])
-    yield from _listed(record, [change for change in changes if change.word != Status.CHANGED], with_diffs=True)
-    yield from _drift_without_steps(record)
+    yield from _format_applied_changes(record, [change for change in changes if change.word == Status.CHANGED])
+    yield from _list_changes(record, [change for change in changes if change.word != Status.CHANGED], with_diffs=True)
+    yield from _list_section_drift(record)
 
 
-def _made(record: ShownRecord, changes: Sequence[SharedChange]) -> list[Line]:
-    """Return the changes that were made, in the most detailed form that fits."""
+def _format_applied_changes(record: ShownRecord, changes: Sequence[SharedChange]) -> list[Line]:
+    """Return the lines for the changes that were made, in the most detailed form that fits the limit of lines.
+
+    The forms are a list with diffs, a list without them, and a count per chapter. `--verbose` always gets the first.
+    """
     room = ROOM_BESIDE_FAILURE if record.history.outcome.is_failure else ROOM
     for with_diffs in (True, False):
-        listed = list(_listed(record, changes, with_diffs=with_diffs))
+        listed = list(_list_changes(record, changes, with_diffs=with_diffs))
         if record.verbose or len(listed) <= room:
             return listed
-    return list(_counted(record, changes))
+    return list(_count_by_chapter(record, changes))
 
 
-def _counted(record: ShownRecord, changes: Sequence[SharedChange]) -> Iterator[Line]:
+def _count_by_chapter(record: ShownRecord, changes: Sequence[SharedChange]) -> Iterator[Line]:
+    """Yield a line per chapter with its number of changes and their hosts, then the command that lists them all."""
     for title, group in groupby(changes, lambda change: change.chapter.title):
         hosts = [step["host"] for change in group for step in change.steps]
         yield Line(f"{MARKS[Status.CHANGED].symbol} {title}: {plural(len(hosts), 'change')} on {record.hosts(hosts)}")
     yield Line(f"To list them: runbook record show {record.argument} --changed", literal=True)
 
 
-def _listed(record: ShownRecord, changes: Sequence[SharedChange], *, with_diffs: bool) -> Iterator[Line]:
-    """Yield the changes. Neighbours in one chapter and on the same hosts share a heading."""
+def _list_changes(record: ShownRecord, changes: Sequence[SharedChange], *, with_diffs: bool) -> Iterator[Line]:
+    """Yield the lines that list the changes. Consecutive ones with the same chapter, status and hosts share a heading.
+
+    Unless `--verbose` is set, the steps that only wait for an earlier step are named together in one line.
+    """
     neighbours = groupby(changes, lambda change: (change.chapter.title, change.word, change.hosts))
     for (title, word, hosts), group in neighbours:
         members = list(group)
@@ -57,39 +69,47 @@ def _listed(record: ShownRecord, changes: Sequence[SharedChange], *, with_diffs:
         yield Line(f"{place}: {word} on {record.hosts(hosts)}", style="bold")
         waiting = []
         for change in members:
-            if _only_awaits(change) and not record.verbose:
+            if _is_only_waiting(change) and not record.verbose:
                 waiting.append(change.label)
             else:
-                yield from _change(record, change, with_diffs)
+                yield from _format_change(record, change, with_diffs)
         if waiting:
             yield Line(f"{MARKS[word].symbol} may change after an earlier step: {', '.join(waiting)}", 1)
 
 
-def _only_awaits(change: SharedChange) -> bool:
+def _is_only_waiting(change: SharedChange) -> bool:
+    """Return whether a planned step shows no difference on any host yet, but may change after an earlier step."""
     return all(is_idle(step.get("summary", "")) for step in change.steps)
 
 
-def _change(record: ShownRecord, change: SharedChange, with_diffs: bool) -> Iterator[Line]:
+def _format_change(record: ShownRecord, change: SharedChange, with_diffs: bool) -> Iterator[Line]:
+    """Yield the lines for one change: its label, and its summary and diff for each group of hosts that share them.
+
+    Unless `--verbose` is set, only the `TEXTS` most common variants are shown; a last line names the other hosts.
+    """
     mark = MARKS[change.word]
-    subject = f"{mark.symbol} {_place(change)}"
+    subject = f"{mark.symbol} {_format_label(change)}"
     texts = change.texts(record, with_diffs=with_diffs)
     if len(texts) == 1:
         (text,) = texts
-        yield Line(_joined(subject, text.summary), 1, mark.tone.style)
+        yield Line(_append_summary(subject, text.summary), 1, mark.tone.style)
         yield from diffs.lines(text.rows, 3, whole=record.verbose)
         return
     yield Line(subject, 1, mark.tone.style)
     commonest = sorted(texts, key=lambda text: (-len(texts[text]), min(texts[text])))
     shown = commonest if record.verbose else commonest[:TEXTS]
     for text in shown:
-        yield Line(_joined(record.hosts(texts[text]), text.summary), 2)
+        yield Line(_append_summary(record.hosts(texts[text]), text.summary), 2)
         yield from diffs.lines(text.rows, 3, whole=record.verbose)
     if others := [host for text in commonest[len(shown) :] for host in texts[text]]:
         yield Line(f"⚠ {record.hosts(others)}: other diffs, which --verbose shows", 2, "yellow")
 
 
-def _place(change: SharedChange) -> str:
-    """Return the label, with the line of the first difference if that is the same on all hosts."""
+def _format_label(change: SharedChange) -> str:
+    """Return the step's label, with `:LINE` of the first difference if that is the same on all hosts.
+
+    A new file gets no line number.
+    """
     number, *others = {outcomes.first_line(step.get("diff", "")) for step in change.steps}
     is_new_file = change.steps[0].get("diff", "").startswith("--- /dev/null")
     if number is None or others or is_new_file:
@@ -97,12 +117,16 @@ def _place(change: SharedChange) -> str:
     return f"{change.label}:{number}"
 
 
-def _joined(subject: str, summary: str) -> str:
+def _append_summary(subject: str, summary: str) -> str:
+    """Return `subject: summary`, or only the subject if the summary is empty."""
     return f"{subject}: {summary}" if summary else subject
 
 
-def _drift_without_steps(record: ShownRecord) -> Iterator[Line]:
-    """Yield the drift that sections have raised. That of an operation may only repeat the findings of its result."""
+def _list_section_drift(record: ShownRecord) -> Iterator[Line]:
+    """Yield a heading and the message for each section that reported drift by raising DriftFound.
+
+    A section of an operation is left out if its result has findings, which the message would only repeat.
+    """
     history = record.history
     results = history.results if history.operation else []
     repeating = {result["section"] for result in results if result["kind"] == "findings" and result["rows"]}

@@ -1,13 +1,17 @@
-"""A file as it was before one change: the script that keeps it on the host, and the step that puts it back.
+"""Save a file on its host before a change (`keeping`), and restore it in a rollback (`FormerFile`).
 
-The record's backup has a file as it was before the whole run. A rollback needs it as the daemon last read it, which
-differs if the run restarts a daemon twice. So each change gets a directory in that backup, with these files:
+Each run has a *record*, and a backup directory of that name on the host, with each file as it was before the whole run.
+A rollback needs the file as the daemon last read it, which differs if the run restarts a daemon twice. So each change
+of a file gets a directory of its own in that backup (`KeptFile`), with these files:
 
 - `copy`: the former file, with its mode, owner and time.
-- `before`, `after`: the *signature* of the path: `absent`, `other`, or the hash, mode and owner of a regular file.
-  These two carry the modification time that the file's directory had then.
+- `before`, `after`: the *signature* of the path before and after the change. It is a fingerprint, and nothing is
+signed: `absent`, `other`, or the hash, mode and owner of a regular file. These two files carry the modification time
+that the file's directory had then.
 
 The signatures stay on the host, because the hash of a short file can reveal a password in it.
+
+*Drift* is content of a file that its running daemon has never loaded. A rollback avoids restoring it.
 """
 
 from __future__ import annotations
@@ -53,7 +57,7 @@ keep_file() {{
 
 # The file is staged as in steps/files.py. It gets its former time, and so does its directory unless something else has
 # changed that since: a daemon that was never restarted must not seem older than its files.
-_PUT_BACK = """\
+_RESTORE = """\
 set -e
 p={path}; k={kept}; d=${{p%/*}}/
 is_ours() {{
@@ -99,12 +103,15 @@ class KeptFile:
 
     @classmethod
     def of(cls, path: str, record: str, key: str) -> KeptFile:
-        """Return the file with a directory in the backup of a record. `key` is unique on its host."""
+        """Return a `KeptFile` for `path` whose directory is `key` in the backup of `record`. Nothing is created.
+
+        `key` must be unique on its host.
+        """
         return cls(path, state_path("backup", record, ".rollback", key))
 
     @property
     def is_well_formed(self) -> bool:
-        """Whether its paths are such as `of` returns them."""
+        """Whether the paths are safe to use: `directory` lies below the backups, and `path` is absolute."""
         is_in_backups = self.directory.startswith(state_path("backup", "")) and ".." not in self.directory.split("/")
         return is_in_backups and self.path.startswith("/") and "\0" not in self.path + self.directory
 
@@ -115,9 +122,9 @@ class KeptFile:
 
 @dataclass(frozen=True)
 class WriteTrace:
-    """What a change has left of one file: its signatures `before` and `after`, and its `time` by the host's clock.
+    """What a host has saved about one change of a file: the signatures `before` and `after`, and its `time`.
 
-    A signature is empty if the change did not get that far, or if it keeps no copies.
+    The time is by the host's clock. A signature is empty if the change did not get that far, or keeps no copies.
     """
 
     before: str
@@ -126,13 +133,22 @@ class WriteTrace:
 
 
 def read_trace(host: HostFacts, file: KeptFile) -> WriteTrace:
-    """Read the trace of a change. Without one, the time is that of the file itself. Raises FactUnknown."""
+    """Read from the host the saved signatures of a change, and when it ended. Raises FactUnknown.
+
+    If no `after` was saved, the time is that of the file itself; 0 if that is missing too.
+    """
     dated = host.value(PathStatus(f"{file.directory}/after")) or host.value(PathStatus(file.path))
-    return WriteTrace(_signed(host, file, "before"), _signed(host, file, "after"), dated.modified if dated else 0.0)
+    before = _read_saved_signature(host, file, "before")
+    after = _read_saved_signature(host, file, "after")
+    return WriteTrace(before, after, dated.modified if dated else 0.0)
 
 
 def keeping(files: Sequence[KeptFile], script: str) -> str:
-    """Return the script of a change so that it keeps these files first, and signs them afterwards, however it ends."""
+    """Return `script`, wrapped so that it can be rolled back. Nothing is run here.
+
+    The result first saves a copy and the signature of each of the `files`. It then runs `script`, saves the new
+    signatures even if that fails, and exits with its status.
+    """
     if not files:
         return script
     keep = "".join(f"keep_file {quote(file.path)} {quote(file.directory)} || exit 1\n" for file in files)
@@ -152,13 +168,16 @@ def signature(host: HostFacts, path: str) -> str:
 
 @dataclass(frozen=True)
 class FormerFile(FactStep):
-    """A file as it was before a change. One that someone has edited since is reported as kept.
+    """The step that rolls back one change of a file: it restores the saved copy, or removes a file that was created.
 
-    in_force_at: a former file that is newer than this moment stays away, because its daemon has never run with it.
-    is_drift: the former file stays away for that reason, whatever its time.
-    earlier: the changes of the path that are taken back after this one.
-    later: those that are taken back before it, the oldest first. A plan shows this step from where they end.
-    confirmed: its last change with which a daemon has come back. That content is never drift.
+    A file that someone has edited since is left alone, and reported as kept.
+
+    kept: the file, and where its former state is saved.
+    in_force_at: a former file that is newer than this moment is not restored, because its daemon never ran with it.
+    is_drift: the former file is not restored for that reason, whatever its time.
+    earlier: the older changes of the path, which are rolled back after this one.
+    later: the newer ones, oldest first, which are rolled back before it. A plan shows this step from where they end.
+    confirmed: the last change of the path with which a daemon came back healthy. That content is never drift.
     of_record: the record that made the change, if it is not the running one. Only then does the step show a diff.
     """
 
@@ -184,47 +203,66 @@ class FormerFile(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        notes = FileText(self._part("before")), FileText(self._part("after"))
-        return (*notes, PathStatus(self._part("copy")), PathStatus(self.kept.path), FileDigest(self.kept.path))
+        notes = FileText(self._locate_saved_file("before")), FileText(self._locate_saved_file("after"))
+        return (
+            *notes,
+            PathStatus(self._locate_saved_file("copy")),
+            PathStatus(self.kept.path),
+            FileDigest(self.kept.path),
+        )
 
-    def _part(self, name: str) -> str:
+    def _locate_saved_file(self, name: str) -> str:
+        """Return the path on the host of the saved file `before`, `after` or `copy`."""
         return f"{self.kept.directory}/{name}"
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        before, after = _signed(host, self.kept, "before"), _signed(host, self.kept, "after")
+        """Return the change that restores the file; None if there is nothing to roll back.
+
+        If the file must stay as it is, the change is marked `kept` and states why. `pending` has the paths that earlier
+        steps of the plan will change.
+        """
+        before = _read_saved_signature(host, self.kept, "before")
+        after = _read_saved_signature(host, self.kept, "after")
         if not before or before == after:  # the change did not begin, or left this file alone
             return None
-        current, copy = signature(host, self.kept.path), host.value(PathStatus(self._part("copy")))
+        current = signature(host, self.kept.path)
+        copy = host.value(PathStatus(self._locate_saved_file("copy")))
         source = self.kept.path
-        if source in pending and (undone := next((file for file in self.later if _signed(host, file, "before")), None)):
-            current, source = _signed(host, undone, "before"), f"{undone.directory}/copy"
+        if source in pending:  # the rollbacks of the later changes come first, so plan from the file that they leave
+            undone = next((file for file in self.later if _read_saved_signature(host, file, "before")), None)
+            if undone:
+                current = _read_saved_signature(host, undone, "before")
+                source = f"{undone.directory}/copy"
         if current == before:
             return None
         if _OTHER in (before, after):
             return Change("it is no plain file of settings, so it stays", kept=True, is_evaluated=False)
         if current != after:
-            if any(current == _signed(host, file, "before") for file in self.earlier):  # an earlier attempt got there
-                return None
+            if any(current == _read_saved_signature(host, file, "before") for file in self.earlier):
+                return None  # an earlier attempt has rolled the file back even further
             cause = "it was edited since this run wrote it" if after else "it is unknown who wrote it"
             former = f"the former file is {copy.path}" if copy else "it did not exist before"
             return Change(f"{cause}; {former}", kept=True)
         is_drift = self.is_drift or (copy is not None and copy.modified > self.in_force_at)
-        proved = _signed(host, self.confirmed, "after") if self.confirmed else ""
-        if (is_drift or self.kept.drift) and current == proved:  # the change was a repair, and nothing else
-            return None
-        if is_drift and before != proved:
+        confirmed = _read_saved_signature(host, self.confirmed, "after") if self.confirmed else ""
+        if (is_drift or self.kept.drift) and current == confirmed:
+            return None  # the change only repaired drift
+        if is_drift and before != confirmed:
             return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
         if self.of_record:
-            is_private = after != NO_FILE and not int(after.split()[1], 8) & 0o004  # format 1 marks no secret
-            diff = "" if self.kept.is_secret or is_private else self._read_diff(host, source)
+            is_secret = self.kept.is_secret or _is_private(after)  # a state file of format 1 marks no secret
+            diff = "" if is_secret else self._read_diff(host, source)
             return Change(f"undo the write of record {self.of_record}", diff)
         if before == NO_FILE:
             return Change("remove the file, which this run created")
         return Change("put the former file back")
 
     def _read_diff(self, host: HostFacts, source: str) -> str:
-        """Return the lines that differ from `source`. Others stay hidden: only the file's step knows its secrets."""
-        files = [host.value(FileText(path)) for path in (source, self._part("copy"))]
+        """Return the diff from the file `source` to the saved copy; empty if either is too large to read.
+
+        It has no context lines: only the file's own step knows which of them contain secrets.
+        """
+        files = [host.value(FileText(path)) for path in (source, self._locate_saved_file("copy"))]
         if any(file is not None and file.content is None for file in files):  # too large for a fact
             return ""
         current, former = (file.content if file else None for file in files)
@@ -232,10 +270,19 @@ class FormerFile(FactStep):
         return "".join(line for line in lines if not line.startswith(" "))
 
     def script(self, change: Change) -> str:
+        """Return sh text that restores or removes the file. It fails if the file was edited after the change."""
         path, kept = quote(self.kept.path), quote(self.kept.directory)
-        return _SIGNATURE + _PUT_BACK.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC, main=MAIN)
+        return _SIGNATURE + _RESTORE.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC, main=MAIN)
 
 
-def _signed(host: HostFacts, file: KeptFile, moment: str) -> str:
-    """Return the signature `before` or `after` a change; empty if the change did not get that far."""
+def _is_private(file_signature: str) -> bool:
+    """Return whether a signature is that of a regular file that is not readable by everyone."""
+    if file_signature == NO_FILE:
+        return False
+    mode = int(file_signature.split()[1], 8)
+    return not mode & 0o004
+
+
+def _read_saved_signature(host: HostFacts, file: KeptFile, moment: str) -> str:
+    """Return the signature that the host saved `before` or `after` a change; empty if it saved none."""
     return (text_of(host, f"{file.directory}/{moment}") or "").strip()

@@ -1,4 +1,8 @@
-"""The file in which a host remembers its changes (`life_cycle.py`), for any later run on any workstation.
+"""Read and write a host's *state file*, `changes.json`, which messages call the host's *note*.
+
+The file holds a `HostUndo` (`life_cycle.py`): the writes and restarts that are not confirmed yet, and the former values
+of settings. With it, any later run on any workstation can finish or roll back a change. A write is *confirmed* once its
+daemon has come back healthy with it.
 
 docs/record-format.md describes the format. Only root can read the file: a former setting may be a secret.
 """
@@ -19,7 +23,7 @@ from runbook.remote.ssh.state_directory import FSYNC, state_path
 
 FORMAT = 2
 KEY = "note"
-"""The key of the piece that writes the note."""
+"""The key of the script piece that writes the state file."""
 
 _WRITE = """\
 set -e
@@ -35,41 +39,48 @@ _SET_ASIDE = 'mv -fT "$note" "$note.damaged"\n'
 
 
 class NoteDamaged(StepFailed):
-    """The note of a host cannot be trusted. Nothing is taken back or reverted because of it."""
+    """The state file of a host cannot be trusted, so no rollback or revert is based on it."""
 
 
 def fact() -> FileText:
-    """Return the fact that `read` needs."""
+    """Return the fact for the text of the state file. Fetch it with other facts to save `read` a round trip."""
     return FileText(state_path("changes.json"))
 
 
 def read(host: HostFacts) -> HostUndo | None:
-    """Return what a host remembers; None if it has no note.
+    """Read and validate the state file of a host, and return its state; None if there is no such file.
 
-    Raises NoteDamaged, StepFailed for the format of a later release, FactUnknown, and the errors of a connection.
+    Format 1 is converted. Raises NoteDamaged, StepFailed for the format of a later release, FactUnknown, and the errors
+    of a connection.
     """
     file = host.value(fact())
     if file is None:
         return None
     if file.is_link or file.content is None or file.mode & (stat.S_IWGRP | stat.S_IWOTH):
-        raise _damaged("it is not a small file that only its owner can write")
+        raise _build_damage_error("it is not a small file that only its owner can write")
     try:
         data = json.loads(file.content)
         if data["format"] > FORMAT:
             raise StepFailed(f"{file.path} has format {data['format']}, of a later release", "update the runbook")
         state = from_builtins(data, HostUndo)
     except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
-        raise _damaged(f"it is not a note of format 1 or {FORMAT}") from None
+        raise _build_damage_error(f"it is not a note of format 1 or {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
     if not all(write.files for write in state.writes):
-        raise _damaged("it has a write without a file")
+        raise _build_damage_error("it has a write without a file")
     if not all(kept.is_well_formed for kept in files):
-        raise _damaged("it names a copy outside the runbook's backups")
-    return _upgrade_format_1(state) if data["format"] == 1 else state
+        raise _build_damage_error("it names a copy outside the runbook's backups")
+    if data["format"] == 1:
+        return _upgrade_format_1(state)
+    return state
 
 
 def _upgrade_format_1(state: HostUndo) -> HostUndo:
-    """Move the settings of unconfirmed writes to the last of these. Format 1 has all settings in `replaced`."""
+    """Return a state that was read in format 1, converted to the current format.
+
+    Format 1 keeps all former settings in `replaced`. Now only the confirmed ones are there. The others move to the last
+    unconfirmed write that their daemon reads.
+    """
     for label, settings in state.replaced.items():
         restart = state.restart_by(label)
         writes = state.read_by(restart.former) if restart else []
@@ -89,7 +100,8 @@ def _upgrade_format_1(state: HostUndo) -> HostUndo:
     return state
 
 
-def _damaged(cause: str) -> NoteDamaged:
+def _build_damage_error(cause: str) -> NoteDamaged:
+    """Return the error that reports a damaged state file with this cause."""
     return NoteDamaged(
         f"{fact().path} is damaged: {cause}",
         "nothing is taken back or reverted because of it; the next change on that host sets it aside",
@@ -97,7 +109,10 @@ def _damaged(cause: str) -> NoteDamaged:
 
 
 def writing(state: HostUndo, *, is_damaged: bool = False) -> Piece:
-    """Return the piece that replaces the note. A damaged one is kept beside it."""
+    """Return the script piece that atomically replaces the state file with `state`. Nothing is run here.
+
+    With `is_damaged`, the piece first renames the old file to `changes.json.damaged`.
+    """
     content = json.dumps({"format": FORMAT, **asdict(state)}).encode()
     set_aside = _SET_ASIDE if is_damaged else ""
     script = _WRITE.format(note=quote(fact().path), content=heredoc(content), fsync=FSYNC, set_aside=set_aside)

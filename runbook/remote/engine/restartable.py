@@ -1,4 +1,10 @@
-"""What a step for a daemon tells the engine, so that a restart which fails can be rolled back."""
+"""`Restartable`: what the engine needs from the step of a daemon in order to roll back a restart that fails.
+
+Before a restart, the engine stores `read_daemon` as the *former* daemon. If the daemon does not come back healthy, the
+engine restores its files, and applies `plan_rollback`. An *instance* identifies one process or container, so it changes
+with each restart. *Drift* is what a file contains that the running daemon has not loaded. A setting is *costly* if
+loading it can cost tasks, data or a quorum.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +25,7 @@ class DaemonReading:
 
     instance: identifies the running process or container; empty if there is none.
     settings: the files that it reads when it starts, and directories of such files.
-    costly: those of the files whose content can cost tasks, data or a quorum. They return only as the daemon read them.
+    costly: those of the files that can cost tasks, data or a quorum. A rollback restores only what the daemon had read.
     shared: files that belong to its settings, but that any host of the site may have, such as its address.
     started: when it started, in seconds since 1970 by the host's clock. 0 if that is unknown.
     details: what else the step needs to start it in the same way again, such as its user.
@@ -33,7 +39,7 @@ class DaemonReading:
     details: dict[str, str] = field(default_factory=dict)
 
     def reads(self, paths: Iterable[str]) -> bool:
-        """Return whether one of these paths is among the settings."""
+        """Return whether the daemon reads any of these paths: one is in `settings`, or below a directory in it."""
         prefixes = tuple(f"{setting}/" for setting in self.settings)
         return any(f"{path}/".startswith(prefixes) for path in paths)
 
@@ -52,16 +58,16 @@ class Restartable(FactStep):
 
     @abstractmethod
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
-        """Return the change that starts the daemon as the `former` one ran. Its files are back by then.
+        """Return the change that starts the daemon as the `former` one ran. Its files are restored before that.
 
         The change goes to `preconditions` and `script` like any other, with `Change.is_rollback` set.
         """
 
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
-        """Return what one of its files has now that the running daemon has not loaded; nothing if it runs with it.
+        """Return the settings in the file `path` that the running daemon has not loaded; empty if there are none.
 
-        Each key describes a setting, without a secret. Its value tells whether that can cost tasks, data or a quorum.
-        By default, only the time of a `costly` file shows that.
+        Each key describes a setting, without a secret. Its value is whether the setting is costly. This default cannot
+        see single settings: it returns one entry if the file is `costly` and newer than the process.
         """
         daemon = self.read_daemon(host)
         file = host.value(PathStatus(path)) if path in daemon.costly else None
@@ -77,26 +83,35 @@ class Restartable(FactStep):
         return ()
 
     def has_returned(self, host: HostFacts, former: DaemonReading, failed: str) -> bool:
-        """Return whether a rollback has nothing left to start. `failed` is the instance that must not stay."""
+        """Return whether the daemon needs no start in a rollback, because an acceptable instance is running.
+
+        That is the `former` instance, or any other except the one that `failed`.
+        """
         instance = self.read_daemon(host).instance
         return instance == former.instance or instance not in ("", failed)
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
-        """Return what a daemon that did not come back has logged. Its next start may overwrite that."""
+        """Return the end of a failed daemon's log; by default nothing. The next start may overwrite that log."""
         return ()
 
     def discard_script(self, former: DaemonReading) -> str:
-        """Return the sh text that removes what a change with `Change.keeps_former` has kept."""
+        """Return sh text that removes what `Change.keeps_former` kept for a rollback, such as a container.
+
+        The default is an empty script.
+        """
         return ""
 
 
 def drift_by_time(modified: float, *, is_costly: bool) -> dict[str, bool]:
-    """Return `Restartable.drift_in` of a daemon that does not show its settings: the time of a newer file."""
+    """Return a result for `Restartable.drift_in` whose one entry is the time at which a file was `modified`.
+
+    It is for a daemon that does not show its settings, so that only a file newer than the process indicates drift.
+    """
     return {f"modified at {modified}": is_costly}
 
 
 def as_daemon(step: Step) -> Restartable | None:
-    """Return the step if it keeps a daemon running."""
+    """Return the step itself if it is a `Restartable` that keeps its daemon running; otherwise None."""
     if isinstance(step, Restartable) and step.keeps_running:
         return step
     return None

@@ -382,7 +382,7 @@ class HostRun:
             return [step.script(change) for step, change, _ in wave]
         readers = [(daemon, self._left[0].facts) for daemon in self.readers]
         readers += [(daemon, run.facts) for run in self._left if (daemon := as_daemon(run.step))]
-        return self.undo.scripts(self.host, self.record, wave, self.was_well, readers)
+        return self.undo.begin_changes(self.host, self.record, wave, self.was_well, readers)
 
     def _changes(self, run: StepRun) -> bool:
         return run in self._wave and run.pending is not None
@@ -592,7 +592,7 @@ class HostRun:
         if self.undo is None or frame is None or frame.status is None:
             return True
         if not frame.status:
-            self.undo.was_saved(self.host)
+            self.undo.mark_saved(self.host)
             return True
         message = f"not changed, because {host_note.fact().path} cannot be written: {mask(frame.err.strip())}"
         self._end(Status.FAILED, StepFailed(message, "check the space and the mount of that directory"))
