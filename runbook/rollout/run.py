@@ -38,7 +38,7 @@ from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
-from runbook.remote.ssh import passwords
+from runbook.remote.ssh import passwords, silence
 from runbook.rollout import interrupting, progress
 from runbook.rollout.approvals import terminal
 from runbook.rollout.approvals.plan_limit import current_limit
@@ -74,7 +74,7 @@ def run(request: RolloutRequest) -> Finished:
     beside: frozenset[Notebook] = frozenset()
     if not request.sequential:
         beside = independent(prepared.site, prepared.notebooks, request.mode, active_checks=request.active_checks)
-    with interrupting.stop_on_signals() as stop, passwords.one_command():
+    with interrupting.stop_on_signals() as stop, passwords.one_command(), silence.remembering():
         recording = Recording.open(
             prepared.site,
             request.mode,

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import paramiko
 
-from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable, LoginTimeout
+from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable, LoginTimeout, RunbookError
 from runbook.remote.ssh import channels, time_limits
 from runbook.remote.ssh.authentication import (
     PASSWORD_METHODS,
@@ -37,8 +37,10 @@ HANDSHAKES = 8
 """Concurrent connections through a gateway: its sshd starts to refuse them at 10 (MaxStartups 10:30:100)."""
 OPENING = 64
 """Maximum number of connections that this process opens at once; also the limit on hosts that it reads at once."""
-KEEPALIVE = 15
-"""Seconds between two keepalive messages."""
+KEEPALIVE = 4
+"""Seconds without traffic after which a keepalive message is due."""
+UNANSWERED = 20.0
+"""Seconds without an answer to these messages after which a connection is closed, unless ConnectTimeout is longer."""
 
 _opening = threading.BoundedSemaphore(OPENING)
 _proxies = threading.BoundedSemaphore(HANDSHAKES)  # a ProxyCommand usually logs in to a gateway
@@ -81,7 +83,7 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
             if login.proxy is not None:
                 connection.carrier = connection.connect_kwargs["sock"] = ProxySocket(login.proxy)
             connection.open()
-        connection.transport.set_keepalive(KEEPALIVE)
+        connection.transport.keep_alive(KEEPALIVE, max(UNANSWERED, login.connect_timeout or 0.0))
         connection.transport.rest()
         opened = True
     except channels.BROKEN as error:
@@ -94,6 +96,17 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
         if not opened:
             connection.close()
     return connection
+
+
+def answers_login(login: Login, timeout: float) -> bool:
+    """Log in and out again, and return whether the SSH server has answered, even if with a refusal."""
+    try:
+        connect(login, timeout).close()
+    except HostUnreachable as error:
+        return type(error) is not HostUnreachable
+    except RunbookError:  # nothing was tried: the next login reports why
+        return True
+    return True
 
 
 def _unknown_types(known: KnownKeys) -> list[str]:

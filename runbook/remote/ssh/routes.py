@@ -10,12 +10,14 @@ A connection through SSH is opened by the first of these SSH servers that is abl
 3. the gateway.
 
 A refused connection is evidence that a service is stopped. A broken tunnel is not: it raises TunnelFailed.
+A connection to a host that this command has found dead fails at once (`dead_hosts.py`).
 SSH is never replaced by a direct connection: in the network of this machine, the address may be another cluster's.
 """
 
 from __future__ import annotations
 
 import atexit
+import errno
 import socket
 import threading
 from collections.abc import Callable, Mapping
@@ -24,6 +26,7 @@ from functools import partial
 from itertools import islice
 
 from runbook.errors import ForwardingForbidden, TunnelFailed
+from runbook.remote.ssh import dead_hosts
 from runbook.remote.ssh.connection import Gateway, connect
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.tunnel import Tunnel
@@ -126,6 +129,10 @@ def _open(sites: _Sites, address: str, port: int, timeout: float) -> socket.sock
     is_named_since = address not in sites.hosts and address in _table.sites.hosts
     if sites.last is None or is_named_since:
         sites = _table.sites
+    if address in sites.hosts:
+        target, site = sites.hosts[address]
+        if dead_hosts.is_dead(target, site, partial(open_from_outside, target)):
+            raise OSError(errno.EHOSTUNREACH, f"{target.name} does not answer")
     host = _table.entrance(address, sites)
     if host is None:
         return _directly(address, port, timeout)

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import paramiko
@@ -24,9 +25,9 @@ from runbook.errors import (
 )
 from runbook.events import emit_progress
 from runbook.remote import trace
-from runbook.remote.ssh import channels, passwords, sudo, time_limits
+from runbook.remote.ssh import channels, passwords, silence, sudo, time_limits
 from runbook.remote.ssh.authentication import account_of
-from runbook.remote.ssh.connection import Gateway, connect, reason_of
+from runbook.remote.ssh.connection import Gateway, answers_login, connect, reason_of
 from runbook.remote.ssh.heartbeat import BEAT, Watchdog
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.shell import Piece, Transcript, TranscriptReader, compose, new_marker, quote
@@ -42,6 +43,8 @@ CONNECT_TIMEOUT = 15.0
 """Seconds within which a host must answer, including retries, unless it has a ConnectTimeout."""
 SHORTEST_RETRY = 1.0
 """Seconds that must be left for another attempt. A shorter one would time out, and hide why the earlier ones failed."""
+SILENT_AFTER = 4.0
+"""Seconds of failed attempts after which a host is remembered as silent. TCP repeats a lost SYN after 1 and 3 s."""
 EOF_GRACE = 2.0
 """Seconds to wait for more output after the exit status has arrived.
 
@@ -116,6 +119,7 @@ class SshSession:
 
         The host must answer within `patience` seconds and before `deadline`, a value of `time.monotonic()`, or else
         within its ConnectTimeout. The authentication has a time limit of its own (`time_limits.py`).
+        A host that has stayed silent earlier in this command fails at once, until it answers again (`silence.py`).
         """
         patience = patience or CONNECT_TIMEOUT
         if deadline is not None:
@@ -127,12 +131,40 @@ class SshSession:
         with self._turn:
             if self._is_connected:
                 return
-            try:
-                self._connection = self._connected(_left(limit))
-            except HostUnreachable as error:
-                self._connection = self._retried(error, limit)
+            self._connection = self._open_unless_silent(limit)
             self._reached = True
             self.logged_in_at = time.monotonic()
+
+    def has_fallen_silent(self) -> bool:
+        """Return whether the host has answered before, and is silent now. A broken connection is opened again first."""
+        if not self._reached:
+            return False
+        try:
+            self.connect()
+        except HostUnreachable:
+            return silence.is_remembered(str(self.login))
+        return False
+
+    def _open_unless_silent(self, limit: float) -> fabric.Connection:
+        """Return a new connection. Raise a remembered silence at once, and remember a new one."""
+        probe = partial(answers_login, self.login, CONNECT_TIMEOUT)
+        if known := silence.recall(str(self.login), probe):
+            raise known.as_error()
+        began = time.monotonic()
+        try:
+            return self._open_with_retries(limit)
+        except HostUnreachable as error:
+            has_answered = type(error) is not HostUnreachable  # its subclasses are refusals
+            if not has_answered and time.monotonic() - began >= SILENT_AFTER:
+                found = silence.Silence(self.name, error.message, error.hint, error.is_of_gateway)
+                silence.remember(str(self.login), found, probe)
+            raise
+
+    def _open_with_retries(self, limit: float) -> fabric.Connection:
+        try:
+            return self._connected(_left(limit))
+        except HostUnreachable as error:
+            return self._retried(error, limit)
 
     def _retried(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
         """Try again after the first attempt failed, unless the cause is permanent. Raises the last attempt's error."""

@@ -7,6 +7,7 @@ import logging
 import re
 import socket
 import threading
+import weakref
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -167,6 +168,32 @@ class Transport(paramiko.Transport):
         super().__init__(sock, **options)
         self._requested = threading.local()
         self._refusals: dict[int, paramiko.ChannelException] = {}
+        self._unanswered = 0  # keepalive messages
+
+    def keep_alive(self, interval: float, limit: float) -> None:
+        """Ask an idle server for a sign of life, like OpenSSH's ServerAliveInterval. Give up after `limit` seconds.
+
+        paramiko's own keepalive asks for no answer. A call on a host that has lost power would wait for its deadline.
+        """
+        transport = weakref.proxy(self)
+        self.packetizer.set_keepalive(interval, lambda: transport._send_keepalive(limit))
+
+    def _send_keepalive(self, limit: float) -> None:
+        """Runs in the thread of the connection, at most every IDLE seconds. An error there ends the connection."""
+        if self._unanswered * IDLE >= limit:
+            raise EOFError(f"no answer for {limit:g} s")
+        message = paramiko.Message()
+        message.add_byte(paramiko.common.cMSG_GLOBAL_REQUEST)
+        message.add_string("keepalive@openssh.com")
+        message.add_boolean(True)  # want reply
+        self._unanswered += 1
+        self._send_user_message(message)  # type: ignore[attr-defined]  # missing in its types
+
+    def _parse_request_failure(self, message: paramiko.Message) -> None:
+        """Note the answer to a keepalive message, which is the only global request that is sent."""
+        self._unanswered = 0
+
+    _parse_request_success = _parse_request_failure
 
     def forward(self, address: str, port: int, timeout: float) -> paramiko.Channel:
         """Return a channel that the server has connected to a port.

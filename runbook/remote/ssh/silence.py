@@ -1,0 +1,136 @@
+"""Remember which hosts have not answered, so that a command waits for each of them only once.
+
+A *silence* is the error with which such a wait has ended. While it is remembered, callers raise it again at once.
+A thread keeps probing the host, and forgets the silence at the first answer. So whoever polls for a host, as after a
+reboot, still finds it. A silence is never evidence that something is stopped or absent.
+
+The memory lasts as long as the outermost `remembering` block. It is a private directory with one file for each
+silence, because a rollout has a process for each chapter. Outside such a block nothing is remembered.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from runbook._util.hashing import sha256
+from runbook.errors import HostUnreachable
+
+VARIABLE = "RUNBOOK_SILENCES"
+"""Environment variable with the directory that the processes of one command share."""
+PROBE_INTERVAL = 0.5
+"""Seconds between the end of one probe and the start of the next."""
+
+Probe = Callable[[], bool]
+"""Tries a host again, and returns whether it has answered."""
+
+_watched: set[Path] = set()
+_watching = threading.Lock()
+
+
+@dataclass(frozen=True)
+class Silence:
+    """The parts of the error with which the wait for `host`, a name in the site, has ended."""
+
+    host: str
+    message: str
+    hint: str | None = None
+    is_of_gateway: bool = False
+
+    def as_error(self) -> HostUnreachable:
+        """Return the error, to raise it again."""
+        error = HostUnreachable(self.message, self.hint)
+        error.is_of_gateway = self.is_of_gateway
+        return error
+
+
+@contextmanager
+def remembering() -> Iterator[None]:
+    """Share the silences with all threads and processes during the `with` block. An enclosing block keeps its own."""
+    if os.environ.get(VARIABLE):
+        yield
+        return
+    directory = Path(tempfile.gettempdir(), f"runbook-silences-{os.urandom(16).hex()}")
+    with suppress(OSError):  # without the directory a dead host only costs time
+        directory.mkdir(mode=0o700)
+    os.environ[VARIABLE] = str(directory)
+    try:
+        yield
+    finally:
+        os.environ.pop(VARIABLE, None)
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def remember(subject: str, silence: Silence, probe: Probe) -> None:
+    """Remember that `subject`, such as a login, is silent, until `probe` gets an answer."""
+    path = _find_path(subject)
+    if path is None:
+        return
+    with suppress(OSError):  # as in `remembering`
+        path.write_text(json.dumps(asdict(silence)))
+    _watch(path, probe)
+
+
+def recall(subject: str, probe: Probe) -> Silence | None:
+    """Return the silence of `subject`, or None. If there is one, this process probes for its end from now on."""
+    path = _find_path(subject)
+    if path is None:
+        return None
+    silence = _read(path)
+    if silence is not None:
+        _watch(path, probe)
+    return silence
+
+
+def is_remembered(subject: str) -> bool:
+    """Return whether `subject` has a silence. Unlike `recall`, this starts no probe."""
+    path = _find_path(subject)
+    return path is not None and path.exists()
+
+
+def list_silent_hosts() -> set[str]:
+    """Return the names of the hosts that have a silence."""
+    directory = os.environ.get(VARIABLE)
+    if not directory:
+        return set()
+    silences = map(_read, Path(directory).glob("*"))
+    return {silence.host for silence in silences if silence is not None}
+
+
+def _find_path(subject: str) -> Path | None:
+    directory = os.environ.get(VARIABLE)
+    return Path(directory, sha256(subject.encode())) if directory else None
+
+
+def _read(path: Path) -> Silence | None:
+    try:
+        return Silence(**json.loads(path.read_text()))
+    except (OSError, ValueError):  # there is none, or another process is writing it
+        return None
+
+
+def _watch(path: Path, probe: Probe) -> None:
+    """Start the thread that ends the silence in `path`, unless this process has one."""
+    with _watching:
+        if path in _watched:
+            return
+        _watched.add(path)
+    threading.Thread(target=_forget_at_answer, args=(path, probe), name="silent host", daemon=True).start()
+
+
+def _forget_at_answer(path: Path, probe: Probe) -> None:
+    try:
+        while path.exists() and not probe():
+            time.sleep(PROBE_INTERVAL)
+    finally:  # also if the probe fails: a silence that nobody watches would never end
+        with _watching:
+            path.unlink(missing_ok=True)
+            _watched.remove(path)
