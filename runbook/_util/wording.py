@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 
 from runbook._util.numbering import is_chapter_number
 
@@ -74,3 +75,8 @@ def chapter_name(number: str, title: str) -> str:
 def chapter_ending(number: str, title: str, outcome: str) -> str:
     """Return `chapter 6 MySQL: changed`; for an operation, `backup changed`."""
     return f"{chapter_name(number, title)}: {outcome}" if is_chapter_number(number) else f"{number} {outcome}"
+
+
+def mentions(text: str, names: Collection[str]) -> bool:
+    """Return whether a text has one of these host names or addresses as a whole word: `node1` is not in `node10`."""
+    return any(word in names for word in re.findall(r"\w+(?:[-.]\w+)*", text))

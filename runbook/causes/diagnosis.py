@@ -22,6 +22,7 @@ from runbook.causes.rule import CannotTell, Rule
 from runbook.errors import RunbookError
 from runbook.facts.cache import cache
 from runbook.findings import Finding, Findings, Severity
+from runbook.remote.ssh import silence
 from runbook.site import Role, Site
 from runbook.views.headroom import Gauge
 
@@ -121,13 +122,20 @@ def find_causes(
 def confirmed_causes(
     site: Site, hosts: Hosts, areas: Collection[Area], names: Collection[str] | None = None
 ) -> Diagnosis:
-    """Like `find_causes`, on the connections of a chapter. A trouble that kept facts show is searched afresh."""
+    """Like `find_causes`, on the connections of a chapter.
+
+    A trouble that kept facts show is searched afresh, unless it is only that of a silent host.
+    """
 
     def search() -> Diagnosis:
         with ClusterReading(site, hosts, patience=None) as cluster:
             return find_causes(cluster, areas, names)
 
-    return cache.confirmed(search, lambda diagnosis: not diagnosis.roots)
+    return cache.confirmed(search, _blames_only_silent_hosts)
+
+
+def _blames_only_silent_hosts(diagnosis: Diagnosis) -> bool:
+    return {root.subject for root in diagnosis.roots} <= silence.list_silent_hosts()
 
 
 @dataclass

@@ -25,6 +25,7 @@ from runbook.events import emit, emit_progress
 from runbook.facts.cache import cache
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
+from runbook.remote.ssh.silence import mentions_silent_host
 from runbook.secrets import redact
 from runbook.views.frames import pd
 from runbook.views.marks import LITERAL, MARKS
@@ -32,6 +33,8 @@ from runbook.views.tables import Table, folded, text_rows
 
 if TYPE_CHECKING:
     from rich.console import Console, ConsoleOptions, RenderResult
+
+    from runbook.remote.ssh.session import SshSession
 
 NOT_ANSWERING = (EndpointUnreachable, EndpointTimeout, NotReady, NoLeader, LeaderUnreachable, HostUnreachable)
 """Errors that leave a claim undecided: the service or host that could decide it does not answer."""
@@ -173,7 +176,7 @@ def check(
 
     In apply mode `probe` is called every `interval` seconds for up to `deadline` seconds, in verify mode for a tenth of
     that time, and in plan mode once. A `final` outcome ends the polling. A RunbookError from `probe` counts as an
-    outcome (`CheckOutcome.of_error`).
+    outcome (`CheckOutcome.of_error`). A plan and a verify do not wait for a host that has been found silent.
 
     A plan tolerates a claim that does not hold yet, unless its outcome `blocks`. `required` is for a claim that an
     apply needs and does not establish: a plan waits for it as long as an apply, and every failure blocks.
@@ -184,6 +187,8 @@ def check(
     patience = {Mode.APPLY: deadline, Mode.VERIFY: deadline / 10, Mode.PLAN: 0.0}[mode]
     if required and mode is Mode.PLAN:
         patience = deadline
+    if mode is not Mode.APPLY:  # an apply may be waiting for just that host
+        probe = partial(_end_at_silent_host, probe)
     last = wait_for(name, probe, patience, interval)
     blocks = (required or last.blocks) and last.allowed and not last.holds
     outcome = replace(
@@ -213,6 +218,18 @@ def check(
     return result
 
 
+def _end_at_silent_host(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+    """Evaluate a claim. A failure that names a silent host is final."""
+    outcome = _outcome_of(probe)
+    if _blames_silent_host(outcome):
+        return replace(outcome, final=True)
+    return outcome
+
+
+def _blames_silent_host(outcome: CheckOutcome) -> bool:
+    return not outcome.holds and mentions_silent_host(outcome.text)
+
+
 def unmet(claim: str, outcome: CheckOutcome, seconds: float = 0.0) -> CheckFailed:
     """Return the error for a claim that does not hold. It begins with the fact, not with the claim."""
     waited = f" after {seconds:.0f} s" if seconds >= 1 else ""
@@ -239,6 +256,16 @@ def require(preconditions: Iterable[Precondition]) -> bool:
     return at_once
 
 
+def unless_host_died(sessions: Iterable[SshSession], probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+    """Evaluate a claim. If it fails while the host of one of the `sessions` has fallen silent, the outcome is final."""
+    outcome = _outcome_of(probe)
+    if outcome.holds or outcome.final:
+        return outcome
+    if dead := [session.name for session in sessions if session.has_fallen_silent()]:
+        return replace(outcome, text=f"{', '.join(dead)} stopped answering: {outcome.text}", final=True)
+    return outcome
+
+
 def _outcome_of(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
     try:
         return probe()
@@ -250,8 +277,11 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     """Poll like `check` for up to `patience` seconds, and return the last outcome without recording it."""
     started = time.monotonic()
 
+    def needs_no_fresh_facts(outcome: CheckOutcome) -> bool:
+        return outcome.holds or not outcome.allowed or _blames_silent_host(outcome)
+
     def evaluate() -> CheckOutcome:
-        return cache.confirmed(partial(_outcome_of, probe), lambda outcome: outcome.holds or not outcome.allowed)
+        return cache.confirmed(partial(_outcome_of, probe), needs_no_fresh_facts)
 
     def before_waiting(outcome: CheckOutcome) -> None:
         require_fresh_facts()  # now, or a claim that never holds would be awaited in both passes

@@ -24,6 +24,7 @@ from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
 from runbook.records.history import SectionHistory, last_runs
 from runbook.remote.modes import Mode
+from runbook.remote.ssh.silence import mentions_silent_host
 from runbook.running.protocol import Runnable
 
 
@@ -117,12 +118,21 @@ class SectionLog:
     def _end_section(self, section: SectionHistory, outcome: Outcome, **more: object) -> None:
         """Set the outcome of the running section, and emit `section_finished` with `more` fields.
 
-        Afterwards no section is running. A failure closes the fact cache.
+        Afterwards no section is running. A failure closes the fact cache, unless a silent host explains it.
         """
         emit_end(section, outcome, time.monotonic() - self._began, **more, **_build_read_at_field())
         self.running = None
-        if section.outcome.is_failure and self._chapter.mode is not Mode.APPLY:  # an apply has emptied it already
+        if self._chapter.mode is Mode.APPLY:  # it has emptied the cache already
+            return
+        if section.outcome.is_failure and not fails_only_for_silent_hosts(section):
             cache.close()
+
+
+def fails_only_for_silent_hosts(section: SectionHistory) -> bool:
+    """Return whether steps or checks have failed, and each of them is on a silent host or names one."""
+    failed = [e for e in (*section.steps, *section.checks) if outcomes.of_event(e, section.mode) is Outcome.FAILED]
+    texts = [event.get("host") or event.get("evidence", "") for event in failed]
+    return bool(texts) and all(map(mentions_silent_host, texts))
 
 
 def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: object) -> None:

@@ -13,7 +13,7 @@ from functools import partial
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
-from runbook.remote.checks import Precondition, require
+from runbook.remote.checks import Precondition, require, unless_host_died
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.limited import LimitedWaves
 from runbook.remote.engine.run import HostRun
@@ -27,6 +27,7 @@ from runbook.remote.gates.request import DiffHashes, GateRequest, diff_hashes
 from runbook.remote.gates.rounds import ROUNDS, unsteady
 from runbook.remote.gates.tasks import TaskListing, without_listings
 from runbook.remote.ssh.relay import relay
+from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.state_directory import Upload
 
 
@@ -35,6 +36,7 @@ class Waves:
     """The changes of one call in mode `apply`.
 
     `steps` returns the current steps of a host. `stopped` is the last refused gate or failed precondition.
+    `sessions` are those of all hosts of the call: if one of them dies, no precondition is awaited any longer.
     """
 
     approval: Approval
@@ -42,6 +44,7 @@ class Waves:
     steps: Callable[[str], Sequence[Step]]
     stopped: GateRefused | CheckFailed | None = None
     interruption: Interruption = field(default_factory=Interruption, kw_only=True)
+    sessions: Sequence[SshSession] = field(default=(), kw_only=True)
     _approved: set[_GatedChange] = field(default_factory=set)
     _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
     _has_restarted: bool = False
@@ -177,12 +180,15 @@ class Waves:
         if run.preconditions and not alone:
             return False  # the new plan has brought them, and other hosts are being changed right now
         try:
-            held_at_once = require([*conditions, *run.preconditions])
+            held_at_once = require(map(self._end_wait_at_dead_host, [*conditions, *run.preconditions]))
         except CheckFailed as error:
             self.stopped = error
             run.skip(f"not changed: {error.message}")
             return False
         return held_at_once  # after a wait, the plan is too old
+
+    def _end_wait_at_dead_host(self, precondition: Precondition) -> Precondition:
+        return replace(precondition, probe=partial(unless_host_died, self.sessions, precondition.probe))
 
     def _look_again(self, run: HostRun) -> None:
         if self._looks[run.host] > ROUNDS:

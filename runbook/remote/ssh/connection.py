@@ -13,7 +13,14 @@ from typing import TYPE_CHECKING, Any
 
 import paramiko
 
-from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable, LoginTimeout, RunbookError
+from runbook.errors import (
+    AuthenticationRefused,
+    HostKeyChanged,
+    HostKeyUnknown,
+    HostUnreachable,
+    LoginTimeout,
+    RunbookError,
+)
 from runbook.remote.ssh import channels, time_limits
 from runbook.remote.ssh.authentication import (
     PASSWORD_METHODS,

@@ -44,7 +44,7 @@ def is_dead(host: HostParameters, site: Site, open_port: OpenPort) -> bool:
             return True
         if probe():
             return False
-        silence.remember(subject, silence.Silence(host.name, f"{host.name} does not answer"), probe)
+        silence.remember(subject, silence.Silence(host.name, host.address, f"{host.name} does not answer"), probe)
         return True
 
 

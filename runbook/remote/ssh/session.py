@@ -156,7 +156,8 @@ class SshSession:
         except HostUnreachable as error:
             has_answered = type(error) is not HostUnreachable  # its subclasses are refusals
             if not has_answered and time.monotonic() - began >= SILENT_AFTER:
-                found = silence.Silence(self.name, error.message, error.hint, error.is_of_gateway)
+                address = self.login.advertised or self.login.address
+                found = silence.Silence(self.name, address, error.message, error.hint, error.is_of_gateway)
                 silence.remember(str(self.login), found, probe)
             raise
 

@@ -22,6 +22,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from runbook._util.hashing import sha256
+from runbook._util.wording import mentions
 from runbook.errors import HostUnreachable
 
 VARIABLE = "RUNBOOK_SILENCES"
@@ -38,9 +39,10 @@ _watching = threading.Lock()
 
 @dataclass(frozen=True)
 class Silence:
-    """The parts of the error with which the wait for `host`, a name in the site, has ended."""
+    """The parts of the error with which the wait for a host has ended. `host` and `address` are those in the site."""
 
     host: str
+    address: str
     message: str
     hint: str | None = None
     is_of_gateway: bool = False
@@ -98,11 +100,19 @@ def is_remembered(subject: str) -> bool:
 
 def list_silent_hosts() -> set[str]:
     """Return the names of the hosts that have a silence."""
+    return {silence.host for silence in _read_all()}
+
+
+def mentions_silent_host(text: str) -> bool:
+    """Return whether a text, such as the evidence of a check, has the name or the address of a silent host."""
+    return any(mentions(text, (silence.host, silence.address)) for silence in _read_all())
+
+
+def _read_all() -> list[Silence]:
     directory = os.environ.get(VARIABLE)
     if not directory:
-        return set()
-    silences = map(_read, Path(directory).glob("*"))
-    return {silence.host for silence in silences if silence is not None}
+        return []
+    return list(filter(None, map(_read, Path(directory).glob("*"))))
 
 
 def _find_path(subject: str) -> Path | None:
