@@ -131,13 +131,10 @@ def obstacle_of(error: RunbookError) -> Obstacle | None:
 
 
 def _obstacle_of_login(error: HostUnreachable) -> Obstacle:
-    from paramiko.ssh_exception import NoValidConnectionsError  # slow to import
+    from runbook.remote.ssh.connection import is_closed_port  # paramiko is slow to import
 
     if error.is_of_gateway:
         return Obstacle.BARRED
     if type(error) is not HostUnreachable and not isinstance(error, HostTimeout):
         return Obstacle.BARRED
-    cause = error.__cause__
-    causes = list(cause.errors.values()) if isinstance(cause, NoValidConnectionsError) else [cause]
-    is_refused = any(isinstance(cause, ConnectionRefusedError) for cause in causes)
-    return Obstacle.CLOSED_PORT if is_refused else Obstacle.SILENCE
+    return Obstacle.CLOSED_PORT if is_closed_port(error) else Obstacle.SILENCE

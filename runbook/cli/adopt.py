@@ -15,7 +15,7 @@ from click.core import ParameterSource
 
 from runbook import settings
 from runbook._util.wording import first
-from runbook.cli.common import FILE, json_option, print_json, print_lines, print_table, ssh_config_option
+from runbook.cli.common import FILE, json_option, print_json, print_lines, print_table, ssh_config_option, telling_waits
 from runbook.cli.path_types import STORE
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError, SecretError
 from runbook.views.lines import Line, paragraphs
@@ -115,7 +115,8 @@ def adopt(
     if ssh_config is not None:
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
         access, addresses = access.configured(ssh_config, hosts, left_out)
-    adoption = read(addresses, access, output, NightlyOptions(backups, notify, copy_secrets, _ask_secret))
+    with telling_waits():
+        adoption = read(addresses, access, output, NightlyOptions(backups, notify, copy_secrets, _ask_secret))
     private.create_files({**_missing_schema(output), **adoption.files}, adoption.private_files)
     command = shlex.join(["runbook", "verify" if adoption.services.can_verify else "status", str(output)])
     if backups and adoption.complete:

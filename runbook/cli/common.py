@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,6 +14,7 @@ import click
 
 from runbook._util.stdio import VISIBLE
 from runbook.cli import path_types
+from runbook.views.reminder import Reminder
 from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:
@@ -82,21 +83,38 @@ def echo(text: object, *, err: bool = False) -> None:
 
 @contextmanager
 def showing_progress() -> Iterator[None]:
-    """Show the latest progress of the block in one line on standard error, if that is a terminal."""
+    """Show the latest progress of the block on standard error: in one line on a terminal, and now and then in a log."""
     from rich.text import Text
 
     from runbook.events import Event, subscribe
 
-    def show(event: Event) -> None:
-        if event["event"] == "progress":
-            status.update(Text(event["step"]))
+    console = SafeConsole(stderr=True)
+    latest = "working"
 
-    with SafeConsole(stderr=True).status("") as status:
+    def show(event: Event) -> None:
+        nonlocal latest
+        if event["event"] == "progress":
+            latest = event["step"]
+            status.update(Text(latest))
+
+    in_log = nullcontext() if console.is_terminal else Reminder(lambda: latest, _print_reminder)
+    with console.status("") as status, in_log:
         unsubscribe = subscribe(show)
         try:
             yield
         finally:
             unsubscribe()
+
+
+def telling_waits() -> Reminder:
+    """Return a context manager that prints on standard error which host a long block is waiting for."""
+    from runbook.remote.trace import describe_wait
+
+    return Reminder(describe_wait, _print_reminder)
+
+
+def _print_reminder(text: str) -> None:
+    echo(f"{text} ...", err=True)
 
 
 _MINUTES_OR_MONTHS = re.compile(r"([0-9]{1,9}) ?[mM]")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table
+from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table, telling_waits
 from runbook.cli.path_types import ANY_PATH
 
 if TYPE_CHECKING:
@@ -81,7 +81,8 @@ def _export(
 
     gc.disable()  # the ledgers are a million small objects, none of which is garbage
     try:
-        report = run.export(target, sources.read(paths, identities=identities, without=to), to)
+        with telling_waits():
+            report = run.export(target, sources.read(paths, identities=identities, without=to), to)
     finally:
         gc.enable()
     if as_json:
@@ -139,8 +140,9 @@ def compare(
     from runbook.export import compare as probes
     from runbook.export.reading import sources
 
-    content = sources.read(paths, identities=identities)
-    pairs = probes.compare(content, new, old, urls, bodies=not status_only)
+    with telling_waits():
+        content = sources.read(paths, identities=identities)
+        pairs = probes.compare(content, new, old, urls, bodies=not status_only)
     same, left_out = (sum(pair.outcome == outcome for pair in pairs) for outcome in ("same", "not evaluated"))
     uncompared = probes.uncompared(pairs)
     ok = not uncompared and same + left_out == len(pairs)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from runbook.cli.common import echo, print_table, site_argument
+from runbook.cli.common import echo, print_table, site_argument, telling_waits
 
 if TYPE_CHECKING:
     from runbook.services.overview.status import ClusterStatus
@@ -42,7 +42,8 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
 
     loaded = Site.load(site)
     register_secrets(loaded)
-    result = ClusterStatus.ask(loaded, explain=True)
+    with telling_waits():
+        result = ClusterStatus.ask(loaded, explain=True)
     if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
         click.echo(json.dumps(redact_data(_as_data(result)), indent=2))
     else:

@@ -2,6 +2,7 @@
 
 The lines go to the logger `runbook.trace`, at the level DEBUG. `--trace` and the variable RUNBOOK_TRACE print them to
 standard error. They name host, subject, status and duration, and never a script or anything that was read.
+The exchanges that are still open also tell what a slow command waits for (`describe_wait`, `reporting_waits`).
 """
 
 from __future__ import annotations
@@ -16,9 +17,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from runbook._util.stdio import VISIBLE
+from runbook.events import emit_progress
 from runbook.secrets import mask
 
 VARIABLE = "RUNBOOK_TRACE"
+SLOW = 2.0
+"""Seconds after which an open exchange is reported as progress."""
 
 logger = logging.getLogger("runbook.trace")
 
@@ -75,20 +79,66 @@ class TraceSpan:
     def __post_init__(self) -> None:
         self._began = time.monotonic()
 
+    @property
+    def seconds(self) -> float:
+        """How long ago it began."""
+        return time.monotonic() - self._began
+
+    @property
+    def wait_text(self) -> str:
+        """What it waits for, without its host."""
+        return mask(f"waiting for: {self.subject().partition('; ')[0]}")
+
     def end(self, error: BaseException | None = None) -> None:
         """Log the exchange. Of an error only the kind is named, because its message may quote what was read."""
         if is_on():
             status = self.status or (type(error).__name__ if error else "ok")
-            log(f"{self.host}: {self.subject()}: {status}, {time.monotonic() - self._began:.3f} s")
+            log(f"{self.host}: {self.subject()}: {status}, {self.seconds:.3f} s")
+
+
+_open_spans: dict[int, TraceSpan] = {}
+"""The exchanges of all threads that have not ended, by their `id`, the oldest first."""
+
+
+def describe_wait() -> str:
+    """Return the host and the subject of the oldest open exchange; an empty text if there is none."""
+    spans = list(_open_spans.values())
+    return f"{spans[0].host}: {spans[0].wait_text}" if spans else ""
+
+
+@contextmanager
+def reporting_waits() -> Iterator[None]:
+    """During the `with` block, emit one progress event for each exchange that takes longer than `SLOW` seconds."""
+    ended = threading.Event()
+
+    def report() -> None:
+        reported: list[TraceSpan] = []
+        while not ended.wait(SLOW / 2):
+            slow = [exchange for exchange in list(_open_spans.values()) if exchange.seconds >= SLOW]
+            for exchange in slow:
+                if exchange not in reported:
+                    emit_progress(exchange.wait_text, host=exchange.host)
+            reported = slow
+
+    thread = threading.Thread(target=report, name="slow exchanges", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()
 
 
 @contextmanager
 def span(host: str, subject: Callable[[], str]) -> Iterator[TraceSpan]:
-    """Log the exchange inside the `with` block, however it ends. `subject` is called only for a trace."""
+    """Log the exchange inside the `with` block, however it ends. `subject` is called only when it is shown."""
     exchange = TraceSpan(host, subject)
+    _open_spans[id(exchange)] = exchange
     try:
         yield exchange
     except BaseException as error:
         exchange.end(error)
         raise
+    finally:
+        del _open_spans[id(exchange)]
     exchange.end()

@@ -105,12 +105,27 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
     return connection
 
 
+def is_silence(error: HostUnreachable) -> bool:
+    """Return whether a failed `connect` got no answer. A closed port is an answer, and so is a refused login."""
+    return type(error) is HostUnreachable and not is_closed_port(error)
+
+
+def is_closed_port(error: HostUnreachable) -> bool:
+    """Return whether `connect` failed because the host, or its jump host, refused the TCP connection."""
+    cause = error.__cause__
+    if isinstance(cause, HostUnreachable):
+        return is_closed_port(cause)
+    if isinstance(cause, paramiko.ssh_exception.NoValidConnectionsError):
+        return any(isinstance(reason, ConnectionRefusedError) for reason in cause.errors.values())
+    return isinstance(cause, ConnectionRefusedError)
+
+
 def answers_login(login: Login, timeout: float) -> bool:
     """Log in and out again, and return whether the SSH server has answered, even if with a refusal."""
     try:
         connect(login, timeout).close()
     except HostUnreachable as error:
-        return type(error) is not HostUnreachable
+        return not is_silence(error)
     except RunbookError:  # nothing was tried: the next login reports why
         return True
     return True

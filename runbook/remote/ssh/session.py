@@ -27,7 +27,7 @@ from runbook.events import emit_progress
 from runbook.remote import trace
 from runbook.remote.ssh import channels, passwords, silence, sudo, time_limits
 from runbook.remote.ssh.authentication import account_of
-from runbook.remote.ssh.connection import Gateway, answers_login, connect, reason_of
+from runbook.remote.ssh.connection import Gateway, answers_login, connect, is_silence, reason_of
 from runbook.remote.ssh.heartbeat import BEAT, Watchdog
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.shell import Piece, Transcript, TranscriptReader, compose, new_marker, quote
@@ -154,8 +154,7 @@ class SshSession:
         try:
             return self._open_with_retries(limit)
         except HostUnreachable as error:
-            has_answered = type(error) is not HostUnreachable  # its subclasses are refusals
-            if not has_answered and time.monotonic() - began >= SILENT_AFTER:
+            if is_silence(error) and time.monotonic() - began >= SILENT_AFTER:
                 address = self.login.advertised or self.login.address
                 found = silence.Silence(self.name, address, error.message, error.hint, error.is_of_gateway)
                 silence.remember(str(self.login), found, probe)

@@ -33,5 +33,5 @@ def shown(
             yield listener
     else:
         log = PlainProgress(console, verbose_lines if verbose else BriefLines(hosts), order)
-        with closing(order), ProgressServer(journal, log) as listener:
+        with closing(order), log.reminder, ProgressServer(journal, log) as listener:
             yield listener

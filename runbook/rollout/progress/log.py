@@ -2,46 +2,84 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from typing import Any
 
 from rich.console import Console
 from rich.text import Text
 
-from runbook._util.wording import clock
+from runbook._util.wording import chapter_name, clock
 from runbook.records.journal import Entry
-from runbook.rollout.progress.lines import Describe, InOrder, verbose_lines
+from runbook.rollout.progress.channel import PAUSED
+from runbook.rollout.progress.lines import Describe, InOrder, section_heading, verbose_lines
+from runbook.views.reminder import LONGEST_SILENCE, Reminder
 
-QUIET = 15.0
-"""Seconds without a line after which a log shows the progress within a stage."""
-SILENT = 60.0
-"""The same in a run without stages, which may wait for minutes until a daemon is back."""
+QUIET = SILENT = LONGEST_SILENCE
+"""Released names of the seconds without a line after which a log shows what the run is doing."""
 
 
 class PlainProgress:
-    """Prints the lines of the entries of a journal, each with the elapsed time."""
+    """Prints the lines of the entries of a journal, each with the elapsed time.
+
+    While `reminder` is entered, a silent run gets a line with the latest work of its first running chapter.
+    """
 
     def __init__(self, console: Console, describe: Describe = verbose_lines, order: InOrder | None = None) -> None:
         self._console = console
         self._describe = describe
         self._order = order or InOrder()
-        self._began = self._printed = time.monotonic()
-        self._has_stages = False
+        self._began = time.monotonic()
+        self._places: dict[str | None, str] = {}  # the section or the name of each running chapter, by its number
+        self._work: dict[str | None, str] = {}  # the latest progress in that place
+        self._is_asking = False
+        self._lock = threading.Lock()
+        self.reminder = Reminder(self._describe_work, lambda text: self._log(Text(f"  {text} ...", style="dim")))
 
     def entry(self, entry: Entry) -> None:
+        """Print the lines of an entry when its chapter has its turn."""
+        with self._lock:
+            self._follow(entry)
         self._order.add(entry, self._print)
+
+    def progress(self, event: dict[str, Any]) -> None:
+        """Keep the progress of a step for the next reminder."""
+        text = ": ".join(filter(None, [event.get("host"), event["step"]]))
+        if event.get("total"):
+            text += f" ({event['done'] / event['total']:.0%})"
+        with self._lock:
+            self._work[event.get("chapter")] = text
+
+    def _follow(self, entry: Entry) -> None:
+        """Update what each chapter is doing."""
+        chapter = entry.get("chapter")
+        self._is_asking = entry["event"] == PAUSED
+        match entry["event"]:
+            case "chapter_started":
+                self._places[chapter] = chapter_name(entry["chapter"], entry["title"])
+            case "section_started":
+                self._places[chapter] = section_heading(entry)
+                self._work.pop(chapter, None)
+            case "step" | "check" | "section_finished":
+                self._work.pop(chapter, None)
+            case "chapter_finished":
+                self._places.pop(chapter, None)
+                self._work.pop(chapter, None)
+
+    def _describe_work(self) -> str:
+        """Return the place and the latest progress of a running chapter; nothing while a person is asked."""
+        with self._lock:
+            if self._is_asking:
+                return ""
+            for chapter, place in self._places.items():
+                if work := self._work.get(chapter):
+                    return f"{place}: {work}"
+            return next(iter(self._places.values()), self._work.get(None, "between chapters"))
 
     def _print(self, entry: Entry) -> None:
         for line in self._describe(entry):
             self._log(line)
 
     def _log(self, line: Text) -> None:
-        self._printed = time.monotonic()
-        self._console.print(Text(f"{clock(self._printed - self._began)} ") + line, soft_wrap=True)
-
-    def progress(self, event: dict[str, Any]) -> None:
-        """Log the progress of a long stage, such as the dump of a database. Other runs log only a long wait."""
-        self._has_stages |= bool(event.get("stage"))
-        if time.monotonic() - self._printed >= (QUIET if self._has_stages else SILENT):
-            share = f" ({event['done'] / event['total']:.0%})" if event.get("total") else ""
-            self._log(Text(f"  {event['step']}{share} ...", style="dim"))
+        self.reminder.note_output()
+        self._console.print(Text(f"{clock(time.monotonic() - self._began)} ") + line, soft_wrap=True)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
 from runbook.causes import ClusterReading, question
 from runbook.causes.diagnosis import Diagnosis, find_causes
 from runbook.causes.reading import PATIENCE
@@ -74,7 +75,7 @@ class ClusterStatus:
                 from runbook.services.overview.changed import compare_unwell  # it imports the steps of all chapters
 
                 status = replace(status, comparisons=tuple(compare_unwell(cluster, status.parts, diagnosis)))
-            return replace(status, diagnosis=diagnosis)
+            return replace(status, parts=_doubt_rows_of_dead_slaves(status.parts, diagnosis), diagnosis=diagnosis)
 
     @property
     def state(self) -> Severity:
@@ -118,6 +119,25 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
     return ClusterStatus(
         site.name, parts, not_seen=tuple(vitals.not_seen), no_host_read=no_host_read, applying=str(holder or "")
     )
+
+
+def _doubt_rows_of_dead_slaves(parts: tuple[PartStatus, ...], diagnosis: Diagnosis) -> tuple[PartStatus, ...]:
+    """Take the ✓ from the rows `slaves` and `apps` while Mesos still lists a dead host as active, with its tasks."""
+    from runbook.services.overview.rules.access import UNREACHABLE
+
+    slaves = next((part.members for part in parts if part.part == "slaves"), {})
+    dead = [root.subject for root in diagnosis.roots if root.id == UNREACHABLE.id]
+    unnoticed = [name for name in dead if slaves.get(name) == "active"]
+    if not unnoticed:
+        return parts
+
+    def doubt(part: PartStatus) -> PartStatus:
+        if part.part not in ("slaves", "apps") or part.state is not Severity.OK:
+            return part
+        summary = f"{part.summary}; this includes {first(unnoticed, NAMED)}, from which there is no answer"
+        return replace(part, state=Severity.WARNING, summary=summary)
+
+    return tuple(map(doubt, parts))
 
 
 def _are_well(parts: Iterable[PartStatus]) -> bool:

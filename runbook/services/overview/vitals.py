@@ -83,9 +83,7 @@ class Vitals:
         apply that is at work; its changes are not listed.
         """
         if self.read:
-            troubled = {finding.subject for finding in self.faults.get(HOSTS, ())}
-            members = {name: "troubled" if name in troubled else "running" for name in self.read}
-            parts = [*parts, PartStatus(HOSTS, Severity.OK, f"{len(self.read)} read over SSH", members)]
+            parts = [*parts, self._build_hosts_row()]
         unfinished = [*self.unfinished, *(line for host in self.open_changes for line in host.describe(parts, running))]
         if unfinished:
             lines = [*unfinished[:NAMED], _NEXT]
@@ -93,6 +91,16 @@ class Vitals:
                 lines.insert(-1, f"and {len(further)} more")
             parts = [PartStatus(CHANGE, Severity.WARNING, "\n".join(lines), {}), *parts]
         return tuple(map(self._with_faults, parts))
+
+    def _build_hosts_row(self) -> PartStatus:
+        """Return the row of the hosts. If one was not read, it is unknown, which does not change the exit status."""
+        troubled = {finding.subject for finding in self.faults.get(HOSTS, ())}
+        members = {name: "troubled" if name in troubled else "running" for name in self.read}
+        summary = f"{len(self.read)} read over SSH"
+        if not self.failed:
+            return PartStatus(HOSTS, Severity.OK, summary, members)
+        summary += f"; not read: {first(list(self.failed), NAMED)}"
+        return PartStatus(HOSTS, Severity.UNKNOWN, summary, members, is_seen=False)
 
     def _with_faults(self, part: PartStatus) -> PartStatus:
         titles = list(dict.fromkeys(finding.title for finding in self.faults.get(part.part, ())))

@@ -18,6 +18,7 @@ class Failure:
     error_hints: those of the errors that ended its sections, such as the way on after a rollback.
     command: the next command of a finding, with its place.
     varies: whether the texts of the other hosts differ from these, as in a name or an address.
+    is_unanswered: it is a step that got no answer. is_dead_host: it is the finding that its hosts do not answer.
     """
 
     message: str
@@ -33,6 +34,8 @@ class Failure:
     gate: Entry | None = None
     command: str = ""
     varies: bool = False
+    is_unanswered: bool = False
+    is_dead_host: bool = False
 
     @property
     def hints(self) -> list[str]:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
+from runbook._util.wording import mentions
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
@@ -31,6 +33,29 @@ def merged(failures: Iterable[Failure], addresses: Mapping[str, str]) -> list[Fa
             cause.absorb(failure)
         known.update(dict.fromkeys(keys, cause))
     return causes
+
+
+def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]) -> list[Failure]:
+    """Add the failures that follow from a dead host to the finding on that host, and return the remaining ones."""
+    findings = [failure for failure in failures if failure.is_dead_host]
+    remaining = []
+    for failure in failures:
+        cause = next((finding for finding in findings if _follows(failure, finding.hosts, addresses)), None)
+        if cause is None:
+            remaining.append(failure)
+        else:  # its own hint, such as to wait for an election, would mislead
+            cause.absorb(replace(failure, hint="", hosts=[], steps=[]))
+    return remaining
+
+
+def _follows(failure: Failure, dead: Sequence[str], addresses: Mapping[str, str]) -> bool:
+    """Return whether a failed check, or a step without an answer, concerns dead hosts and blames no other."""
+    if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
+        return False
+    blamed = addresses.keys() & {*failure.hosts, *re.findall(r"(\S+): ", failure.message)}
+    if blamed:
+        return blamed <= set(dead)
+    return mentions(failure.message, {*dead, *(addresses.get(host, host) for host in dead)})
 
 
 def _is_another_gate(failure: Failure, cause: Failure) -> bool:

@@ -21,6 +21,8 @@ from runbook.views.excerpts import SHORT, evidence
 
 _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 """How older records begin the reason why a chapter died."""
+_DEAD_HOST = "host.unreachable"
+"""The id of the finding that a host is off, frozen or cut off."""
 
 
 def failures_of(record: ShownRecord) -> Iterator[Failure]:
@@ -111,6 +113,7 @@ def _of_step(step: Entry, text: str, section: SectionHistory) -> Failure:
     failure = _of_text(text)
     failure.hosts = [step["host"]]
     failure.steps = [step["step"]]
+    failure.is_unanswered = step["status"] == Status.UNREACHABLE
     if log := _log_of(step):
         failure.message = failure.message.replace(f": {log}", " failed")
         failure.logs = [log]
@@ -241,4 +244,4 @@ def _of_finding(finding: Finding, shown: str) -> Failure:
     if finding.severity != Severity.PROBLEM:
         message = f"{finding.severity}: {message}"
     subjects = [finding.subject] if finding.subject else []
-    return Failure(message, finding.hint, subjects, command=finding.next_step)
+    return Failure(message, finding.hint, subjects, command=finding.next_step, is_dead_host=finding.id == _DEAD_HOST)

@@ -9,7 +9,7 @@ from runbook._util.wording import first
 from runbook.records.briefing import gates
 from runbook.records.briefing.failures.commands import filled, next_command
 from runbook.records.briefing.failures.failure import Failure
-from runbook.records.briefing.failures.merging import merged
+from runbook.records.briefing.failures.merging import group_by_dead_host, merged
 from runbook.records.briefing.failures.reading import failures_of
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import UNKNOWN
@@ -26,6 +26,8 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     history = record.history
     addresses = {host["name"]: host.get("address", "") for host in history.opened["parameters"]["hosts"]}
     failures = merged(failures_of(record), addresses)
+    if not record.verbose:
+        failures = group_by_dead_host(failures, addresses)
     for failure in failures:
         yield from _entry(record, failure)
     yield from (Line(text, style="yellow", literal=True) for text in (*_unknown(record), *history.unfinished))
@@ -48,7 +50,8 @@ def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
     elif line := evidence(*failure.logs):
         yield Line(f"log: {line}", 1)
     if failure.claims:
-        yield Line(f"failed check: {_some(record, failure.claims)}", 1)
+        label = "explains the failed check" if failure.is_dead_host else "failed check"
+        yield Line(f"{label}: {_some(record, failure.claims)}", 1)
     yield from (Line(text, 1) for text in _parameters(record, failure.parameters))
     for text, hosts in _by_text(failure.state).items():
         yield Line(f"{record.hosts(hosts)}: {text}", 1)
