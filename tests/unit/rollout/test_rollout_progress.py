@@ -212,9 +212,26 @@ def test_a_log_shows_the_progress_of_a_long_stage(monkeypatch: pytest.MonkeyPatc
     log = PlainProgress(Console(file=output, width=200))
     log.progress({"host": "", "step": "save database", "stage": True})
     log.progress({"host": "node1", "step": "read", "done": 1, "total": 4})
-    monkeypatch.setattr("runbook.rollout.progress.log.QUIET", 0)
+    log.reminder.remind_if_due()
+    monkeypatch.setattr("runbook.views.reminder.LONGEST_SILENCE", 0)
     log.progress({"host": "node1", "step": "read", "done": 2, "total": 4})
-    assert [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()] == ["read (50%) ..."]
+    log.reminder.remind_if_due()
+    assert [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()] == ["node1: read (50%) ..."]
+
+
+def test_a_silent_log_names_the_section_and_its_wait_unless_a_person_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.views.reminder.LONGEST_SILENCE", 0)
+    output = io.StringIO()
+    log = PlainProgress(Console(file=output, width=200), describe=lambda entry: [])
+    log.entry(STARTED)
+    log.entry(SECTION)
+    log.reminder.remind_if_due()
+    log.progress({"chapter": STARTED["chapter"], "host": "node3", "step": "waiting for: log in"})
+    log.reminder.remind_if_due()
+    log.entry({"event": "paused"})
+    log.reminder.remind_if_due()
+    lines = [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()]
+    assert lines == ["1.2 Start ...", "1.2 Start: node3: waiting for: log in ..."]
 
 
 def test_a_brief_log_has_a_line_for_a_chapter_and_for_a_change_on_any_number_of_hosts():

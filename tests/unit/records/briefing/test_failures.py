@@ -97,6 +97,27 @@ def test_logs_with_another_error_are_another_cause():
     assert "    reading" in briefed(entries, verbose=True)
 
 
+def test_what_follows_from_a_dead_host_is_one_entry_and_other_failures_stay():
+    def check(name, evidence):
+        return {"event": "check", "name": name, "holds": False, "evidence": evidence, "hint": "wait for the election"}
+
+    dead = Finding("node3", "the host does not answer over SSH", "no TCP connection", "look", id="host.unreachable")
+    entries = section(
+        of_steps().explained(Findings("Docker", (dead,)), RERUN),
+        step("node3", "root@n3.example:22 did not answer", "unreachable"),
+        check("every log shows the election", "the log of node3 names no leader"),
+        check("the app answers", "n3.example:80 is silent"),
+        check("every member serves", "node30: stopped; node3: no answer"),
+    )
+    lines = briefed(entries)
+    assert [line for line in lines if line.startswith("✗")] == [
+        "✗ node30: stopped (section 5.1)",
+        "✗ node3: the host does not answer over SSH (section 5.1)",
+    ]
+    assert "  explains the failed check: every log shows the election, the app answers, every member serves" in lines
+    assert sum(line.startswith("✗") for line in briefed(entries, verbose=True)) == 6
+
+
 def refused_gate(item, plan="p"):
     gate = {"event": "gate", "name": "drop", "answer": "refused", "plan": plan, "table": [{"item": item}]}
     error = GateRefused("not approved").with_parts("not approved", gate="drop")

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from runbook.causes.diagnosis import Diagnosis
 from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
@@ -34,7 +35,8 @@ from runbook.services.mysql.rules.clients import ServerState, published_port, se
 from runbook.services.overview import vital_rules
 from runbook.services.overview.mysql_row import ask_mysql
 from runbook.services.overview.open_changes import find_running_apply
-from runbook.services.overview.status import ClusterStatus, PartStatus
+from runbook.services.overview.rules.access import UNREACHABLE
+from runbook.services.overview.status import ClusterStatus, PartStatus, _doubt_rows_of_dead_slaves
 from runbook.services.overview.vitals import Vitals
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
@@ -167,6 +169,19 @@ def test_a_host_that_cannot_be_read_is_named_and_changes_no_verdict(error):
     vitals = vitals_of(Unknown("", error))
     assert ClusterStatus("x", vitals.added_to([WELL])).exit_status == 0
     assert error.message in vitals.not_seen[0]
+
+
+def test_the_row_of_the_hosts_has_no_tick_if_one_was_not_read():
+    [row] = Vitals({}, ["node1", "node2"], [], failed=["node3"]).added_to([])
+    assert (row.state, row.summary, row.is_unwell) == ("unknown", "2 read over SSH; not read: node3", False)
+
+
+@pytest.mark.parametrize(("listed_as", "state"), [("active", "warning"), ("not registered", "ok")])
+def test_the_apps_have_no_tick_while_mesos_counts_the_tasks_of_a_dead_host(listed_as, state):
+    slaves = PartStatus("slaves", Severity.OK, "", {"node3": listed_as})
+    apps = PartStatus("apps", Severity.OK, "8 of 8 tasks", {})
+    diagnosis = Diagnosis({UNREACHABLE.finding("node3", "no answer", address="192.0.2.3"): ()})
+    assert _doubt_rows_of_dead_slaves((slaves, apps), diagnosis)[1].state == state
 
 
 def test_a_refused_password_is_named_with_its_warning():

@@ -1,0 +1,189 @@
+"""A command waits once for a host that does not answer, notices its return, and takes no closed port for death."""
+
+import os
+import socket
+import subprocess
+import sys
+import threading
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from runbook._util.concurrency import poll
+from runbook.errors import HostUnreachable
+from runbook.remote import checks
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.modes import Mode
+from runbook.remote.presence import Presence, listening
+from runbook.remote.ssh import connection, dead_hosts, routes, session, silence, transport
+from runbook.remote.ssh.login import Login
+from runbook.site import Site
+from tests.support.hosts.loopback import ask, running
+
+
+@pytest.fixture
+def fleet(tmp_path, monkeypatch):
+    monkeypatch.setattr(session, "CONNECT_TIMEOUT", 0.5)
+    monkeypatch.setattr(session, "SILENT_AFTER", 0.4)
+    monkeypatch.setattr(silence, "PROBE_INTERVAL", 0.05)
+    with running(tmp_path, 1) as hosts, silence.remembering():
+        yield hosts
+
+
+@pytest.fixture
+def attempts(monkeypatch):
+    """The logins that sessions try. Those of the probe are not among them."""
+    tried = []
+
+    def counting(login, timeout):
+        tried.append(login)
+        return connection.connect(login, timeout)
+
+    monkeypatch.setattr(session, "connect", counting)
+    return tried
+
+
+def fail_to_connect(fleet):
+    with fleet.session() as opened, pytest.raises(HostUnreachable) as failure:
+        opened.connect()
+    return failure.value
+
+
+def test_a_silent_host_is_tried_once_and_found_again_when_it_returns(fleet, attempts, monkeypatch):
+    fleet["node1"].faults.silent = True
+    errors = [fail_to_connect(fleet) for _ in range(5)]
+    assert len(attempts) == 1
+    assert {(type(error), str(error)) for error in errors} == {(HostUnreachable, str(errors[0]))}
+    assert silence.list_silent_hosts() == {"node1"}
+
+    fleet["node1"].faults.silent = False
+    assert poll(lambda: not silence.list_silent_hosts(), seconds=30, interval=0.05)
+    monkeypatch.setattr(session, "CONNECT_TIMEOUT", 20)
+    with fleet.session() as opened:
+        assert ask(opened, "echo back").out == "back\n"
+
+
+def test_the_kernel_of_a_later_chapter_knows_the_silence(fleet):
+    fleet["node1"].faults.silent = True
+    fail_to_connect(fleet)
+    code = "from runbook.remote.ssh import silence; print(*silence.list_silent_hosts())"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "node1\n"
+
+
+def test_nothing_is_remembered_outside_a_command(fleet, attempts):
+    del os.environ[silence.VARIABLE]
+    fleet["node1"].faults.silent = True
+    fail_to_connect(fleet)
+    fail_to_connect(fleet)
+    assert len(attempts) == 2
+
+
+def test_a_short_wait_proves_no_silence(fleet, monkeypatch):
+    monkeypatch.setattr(session, "SILENT_AFTER", 60)
+    fleet["node1"].faults.silent = True
+    fail_to_connect(fleet)
+    assert not silence.list_silent_hosts()
+
+
+@pytest.mark.parametrize("fault", ["closed port", "refused key"])
+def test_a_refusal_is_no_silence(fleet, monkeypatch, fault):
+    monkeypatch.setattr(session, "SILENT_AFTER", 0)
+    monkeypatch.setattr(session, "CONNECT_TIMEOUT", 20)
+    fleet["node1"].faults.refuse_key = True
+    if fault == "closed port":
+        fleet["node1"].stop()
+    fail_to_connect(fleet)
+    assert not silence.list_silent_hosts()
+
+
+def test_a_script_on_a_host_that_falls_silent_ends_long_before_its_deadline(fleet, monkeypatch):
+    monkeypatch.setattr(transport, "IDLE", 0.1)
+    monkeypatch.setattr(connection, "KEEPALIVE", 0.05)
+    monkeypatch.setattr(connection, "UNANSWERED", 2.0)
+    monkeypatch.setattr(session, "CONNECT_TIMEOUT", 20)
+    with fleet.session() as opened:
+        assert ask(opened, "sleep 3; echo slow").out == "slow\n"  # its sshd answers meanwhile
+        [server] = fleet["node1"].transports
+        monkeypatch.setitem(server._handler_table, 80, lambda message: None)  # SSH_MSG_GLOBAL_REQUEST
+        with pytest.raises(session.ConnectionLost):
+            ask(opened, "sleep 600", seconds=600)
+
+
+def remember(host, address="192.0.2.3", subject="login"):
+    silence.remember(subject, silence.Silence(host, address, "no answer"), lambda: False)
+
+
+@pytest.fixture
+def member(monkeypatch):
+    """The site of one ZooKeeper member whose port accepts connections, and the socket behind that port."""
+    monkeypatch.setattr(dead_hosts, "ANSWER_TIMEOUT", 0.3)
+    with ExitStack() as stack:
+        stack.enter_context(silence.remembering())
+        server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        hosts = "hosts: [{name: node1, address: 127.0.0.1, roles: [zookeeper]}]"
+        zookeeper = f"zookeeper: {{client_port: {server.getsockname()[1]}, allow_even: true}}"
+        site = Site.parse(f"name: x\n{hosts}\n{zookeeper}", Path("x.yml"))
+        routes.use(site)
+        stack.callback(routes.forget)
+        yield site, server
+
+
+def test_clients_of_a_frozen_host_fail_at_once_and_learn_nothing(member):
+    site, _ = member
+    port = site.zookeeper.client_port
+    assert listening("127.0.0.1", port) is Presence.PRESENT
+    remember("node1", subject=str(Login.of(site.hosts[0])))
+    assert listening("127.0.0.1", port) is Presence.UNKNOWN
+    with pytest.raises(OSError, match="node1 does not answer"):
+        routes.open_connection("127.0.0.1", port, 600)
+
+
+def test_a_service_that_outlives_its_sshd_is_still_asked(member, monkeypatch):
+    site, server = member
+    monkeypatch.setattr(dead_hosts, "ANSWER_TIMEOUT", 20)
+
+    def answer():
+        with server.accept()[0] as client:
+            client.sendall(b"imok")
+
+    threading.Thread(target=answer, daemon=True).start()
+    remember("node1", subject=str(Login.of(site.hosts[0])))
+    assert listening("127.0.0.1", site.zookeeper.client_port) is Presence.PRESENT
+
+
+@pytest.mark.parametrize(
+    ("mode", "text", "evaluations"),
+    [
+        (Mode.VERIFY, "node3: not registered", 1),
+        (Mode.VERIFY, "no answer from 192.0.2.3:2181", 1),
+        (Mode.PLAN, "node3: not registered", 1),
+        (Mode.VERIFY, "node30: not registered", 3),
+        (Mode.APPLY, "node3: not back from its reboot", 3),
+    ],
+)
+def test_only_an_apply_waits_for_a_silent_host(mode, text, evaluations):
+    seen = []
+
+    def probe():
+        seen.append(text)
+        return CheckOutcome(len(seen) == 3, text)
+
+    with silence.remembering():
+        remember("node3")
+        checks.check("claim", probe, mode=mode, deadline=600, interval=0.01, required=True)
+    assert len(seen) == evaluations
+
+
+def test_a_wait_ends_when_a_host_of_the_call_has_died_but_not_for_one_that_never_answered(fleet):
+    def probe():
+        return CheckOutcome(False, "no quorum")
+
+    with fleet.session() as reached, fleet.session() as unused:
+        reached.connect(patience=20)
+        assert not checks.unless_host_died([reached], probe).final
+        fleet["node1"].faults.silent = True
+        reached.close()
+        outcome = checks.unless_host_died([reached], probe)
+        assert (outcome.final, outcome.text) == (True, "node1 stopped answering: no quorum")
+        assert not checks.unless_host_died([unused], probe).final
