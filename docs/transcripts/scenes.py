@@ -252,15 +252,6 @@ def approve_changes(reader: Reader) -> None:
 
 
 @scene
-def change_a_cluster(reader: Reader) -> None:
-    reader.declare("labels")
-    reader.follow("runbook plan")
-    reader.follow("runbook apply")
-    reader.wait_for_status()
-    reader.follow("runbook verify")
-
-
-@scene
 def change_the_hosts(reader: Reader) -> None:
     with only_for_now(reader):
         shutil.copy(reader.site_file, reader.site_file.with_name("before.yml"))

@@ -23,6 +23,7 @@ _OPTIONS = (
         metavar="RECORD",
         shell_complete=completion.records,
         help="Apply what the plan in RECORD showed, and approve exactly its gates and consequences. "
+        '"last" is your newest plan. '
         "Any other change asks at the gate unplanned-change. Refused if a file that the plan loaded has changed since.",
     ),
     click.option("--yes", is_flag=True, help="Approve all gates."),

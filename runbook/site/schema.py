@@ -434,7 +434,8 @@ class DockerParameters(Parameters):
 
     package: Package = "docker-engine"  # the name of the package
     version: Version | None = None  # version-release; null: the newest in the yum repository
-    settings: DeclaredJson = {}  # keys of daemon.json, such as {log-level: warn}; null removes one
+    # keys of daemon.json, such as {log-level: warn}; null removes one. `insecure-registries` only adds entries.
+    settings: DeclaredJson = {}
     # file names of drop-ins that administrators maintain, for instance for a proxy: not reported as drift
     allowed_drop_ins: tuple[DropIn, ...] = ()
 

@@ -2,9 +2,12 @@
 
 The lock belongs to the cluster, whatever name a parameter file gives to the site. It consists of two locks: lock files
 exclude other rollouts on the same machine from the start (`lock_files.py`); a znode excludes other machines as soon as
-the ensemble is running (`ensemble_lock.py`). docs/how-to/change-a-cluster.md has what happens if a holder is killed, a
-session is lost, or ZooKeeper refuses the znode. `plan` and `verify` change nothing and take no lock; they note who is
+the ensemble is running (`ensemble_lock.py`). docs/reference/limits.md has what happens if a holder is killed, a
+session is lost, or ZooKeeper does not answer. `plan` and `verify` change nothing and take no lock; they note who is
 applying.
+
+A rollout holds the lock until its last chapter ends. A chapter in JupyterLab or papermill holds it until `finish()` or
+the end of its kernel. The board and the console take it for each action.
 """
 
 from __future__ import annotations
