@@ -1,6 +1,9 @@
 """What has changed in the parts that are not well: their differences from the parameters, and their last errors.
 
 That covers troubles for which there is no rule. A difference is only a guess at the cause.
+
+With a root cause, only the affected hosts and apps are compared. Without one, the part's other hosts follow. Without
+any cause, so do the services that the part needs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,16 @@
-"""The state of a cluster at a glance: one look at each service, without a kernel or a record."""
+"""The state of a cluster at a glance: one look at each service, without a kernel or a record.
+
+The command that a finding suggests follows these rules:
+
+- A start is suggested only if its guards pass, and never for ZooKeeper or Mesos in a container.
+- A daemon that ended with an unknown error within 90 s of its start would fail again, so its log is suggested instead.
+- `apply` is not suggested if it would be refused. It is if a guard cannot be evaluated, because it checks again.
+- A running service is stopped or restarted only through `apply`, which asks at the gates.
+- A firewall command opens one port to the cluster's hosts, and deletes no rule.
+
+A closed port counts as a daemon that is down, unless nothing on its host answers, or ZooKeeper's quorum may depend on
+that member. A host is `host.unreachable` only if none of its daemons answers, and other hosts do.
+"""
 
 from __future__ import annotations
 
