@@ -2,7 +2,8 @@
 
 zoo.cfg and the daemons' flags name the members of the ensemble. The cluster's own lists (listing.py) name the masters,
 the slaves and the instances of Marathon. A name is resolved on the host where it was read, and two addresses are one
-host if the same machine answers at both.
+host if the same machine answers at both. Clones may share a host key, so the machine id, boot id, host name and network
+interfaces must match too.
 """
 
 from __future__ import annotations
