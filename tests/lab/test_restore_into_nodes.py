@@ -41,7 +41,7 @@ def test_rows_come_back_beside_the_live_ones_or_in_their_place(lab: Lab, tmp_pat
             server.sql(*copy_back.split(";")[:-1])
         assert server.sql(ORDERS) == [*saved, *sorted(writers.committed)]
 
-        output = desk.run(*guide.blocks("restore", "Replace what is lost"), accident)
+        output = desk.run(*guide.blocks("restore", "Plan, then apply"), accident)
         assert "less than an hour old" in output
         assert server.sql(ORDERS) == saved
 
