@@ -1,1 +1,1 @@
-"""A search for violations of the three promises, on a model of a cluster. See docs/testing-for-violations.md."""
+"""A search for violations of the three promises, on a model of a cluster. See docs/development/tests.md."""
