@@ -35,11 +35,16 @@ def running() -> Lab:
 
 
 def play(
-    rivals: Path, site: Site, tasks: Sequence[Task], variables: Mapping[str, Mapping[str, Any]], *options: str
+    rivals: Path,
+    site: Site,
+    tasks: Sequence[Task],
+    variables: Mapping[str, Mapping[str, Any]],
+    *options: str,
+    status: int = 0,
 ) -> measure.Process:
     """Run `tasks` on all hosts with the ansible-playbook of the environment `rivals`, without open connections.
 
-    `variables` are those of each host, by its name. Raises BenchmarkError.
+    `variables` are those of each host, by its name. Raises BenchmarkError unless it ends with `status`.
     """
     hosts = {
         host.name: {
@@ -59,6 +64,6 @@ def play(
         command = [str(rivals / "bin" / "ansible-playbook"), "-i", str(inventory), *options, str(playbook)]
         environment = ansible_settings(directory, site.ssh.known_hosts, len(hosts)) | {"LC_ALL": "C.UTF-8"}
         try:
-            return measure.execute("Ansible", command, environment)
+            return measure.execute("Ansible", command, environment, status)
         finally:
             close_ansible_connections(directory)

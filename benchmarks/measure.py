@@ -78,8 +78,8 @@ class Process:
     output: str
 
 
-def execute(title: str, command: Sequence[str], environment: Mapping[str, str]) -> Process:
-    """Run a command with additional variables. Raises BenchmarkError if it fails or exceeds DEADLINE."""
+def execute(title: str, command: Sequence[str], environment: Mapping[str, str], status: int = 0) -> Process:
+    """Run a command with additional variables. Raises BenchmarkError unless it ends with `status` within DEADLINE."""
     with tempfile.TemporaryFile("w+", errors="replace") as log:
         started = time.monotonic()
         process = subprocess.Popen(
@@ -106,7 +106,7 @@ def execute(title: str, command: Sequence[str], environment: Mapping[str, str]) 
                 process.wait()
         log.seek(0)
         output = log.read()
-    if process.returncode:
+    if process.returncode != status:
         raise BenchmarkError(f"{title} ended with status {process.returncode}:\n{output[-2000:]}")
     return Process(wall, memory, output)
 

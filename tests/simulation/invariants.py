@@ -259,6 +259,8 @@ class Judge:
     def _read_step(self, entry: Entry) -> None:
         key, status = (entry["host"], entry["step"]), entry["status"]
         text = f"'{entry['step']}' on {entry['host']} is recorded as {status}"
+        if status == "ok" and entry["step"].startswith("rollback of /"):
+            return  # each write of a file has a step with this label; the change must get the result of another one
         if status == "changed":
             require(key in self._open, "record", f"{text}, but nothing was done")
         elif status not in ("failed", "unreachable"):
