@@ -24,13 +24,15 @@ from rehearsal import Lab, Node
 from rehearsal.directory import site_file
 from runbook._util.concurrency import poll
 from runbook.remote.engine.step import Step
+from runbook.services.zookeeper.client import four_letter_word
 
 Fault = Callable[[Lab], AbstractContextManager[None]]
 
 ANSIBLE_UNREACHABLE = 4
 """The exit status of ansible-playbook if a host cannot be reached."""
 _DROP = "iptables -w -t raw {} PREROUTING ! -i lo -j DROP"
-_FLAG, _FLAG_FILE = {"gc_delay": "3days"}, "/etc/mesos-slave/gc_delay"
+_SYNC_LIMIT = 6
+_NEW_LINE = f"syncLimit={_SYNC_LIMIT}"
 
 
 @contextmanager
@@ -76,33 +78,32 @@ def time_ansible(rivals: Path, steps: Sequence[dict[str, Step]]) -> float:
 
 
 def time_rollback(cluster: Lab, fault: Fault) -> float:
-    """Return the seconds from a fault until the end of an apply that has written a flag on all slaves.
+    """Return the seconds from a fault until the end of an apply that has changed zoo.cfg on all hosts.
 
-    The faulty node is the first to restart. Raises BenchmarkError unless the other hosts have lost the flag again.
+    Raises BenchmarkError if the apply leaves another host with a file that its ZooKeeper does not run with.
     """
     parameters = yaml.safe_load(site_file().read_text())
-    parameters["mesos"]["slave"]["flags"] = _FLAG
-    parameters["hosts"].reverse()
+    parameters.setdefault("zookeeper", {})["sync_limit"] = _SYNC_LIMIT
     *others, victim = cluster.nodes
-
-    def has_flag(nodes: Sequence[Node]) -> list[bool]:
-        return [cluster.exec(node, f"test -e {_FLAG_FILE}").status == 0 for node in nodes]
-
     with tempfile.NamedTemporaryFile("w", dir=site_file().parent, suffix=".yml") as file, ThreadPoolExecutor(1) as pool:
         yaml.safe_dump(parameters, file)
         file.flush()
-        applying = pool.submit(execute, "apply", file.name, "--chapters", "3", "--yes", status=1)
-        poll(lambda: applying.done() or any(has_flag([victim])), seconds=RECOVERY, interval=0.05)
+        applying = pool.submit(execute, "apply", file.name, "--chapters", "1", "--yes", status=1)
+        poll(lambda: applying.done() or has_new_file(cluster, victim), seconds=RECOVERY, interval=0.05)
         with fault(cluster):
             began = time.monotonic()
             done = applying.result()
             seconds = time.monotonic() - began
-    is_left = any(has_flag(others))
-    for node in cluster.nodes:
-        cluster.exec(node, f"rm -f {_FLAG_FILE}")
-    if is_left:
-        raise BenchmarkError(f"the apply has left {_FLAG_FILE} on another host:\n{done.output}")
+    for node in others:
+        settings = four_letter_word(node.address, lab.site().zookeeper.client_port, "conf")
+        if has_new_file(cluster, node) != (_NEW_LINE in settings):
+            raise BenchmarkError(f"the apply has left an untried zoo.cfg on {node.name}:\n{done.output}")
     return seconds
+
+
+def has_new_file(cluster: Lab, node: Node) -> bool:
+    """Return whether the zoo.cfg of a node has the setting that `time_rollback` applies."""
+    return cluster.exec(node, f"grep -qx {_NEW_LINE} /etc/zookeeper/conf/zoo.cfg").status == 0
 
 
 def repair() -> None:

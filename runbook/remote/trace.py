@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from runbook._util.stdio import VISIBLE
+from runbook._util.wording import first
 from runbook.events import emit_progress
 from runbook.secrets import mask
 
@@ -87,7 +88,7 @@ class TraceSpan:
     @property
     def wait_text(self) -> str:
         """What it waits for, without its host."""
-        return mask(f"waiting for: {self.subject().partition('; ')[0]}")
+        return f"waiting for: {first(mask(self.subject()).split('; '), 3)}"
 
     def end(self, error: BaseException | None = None) -> None:
         """Log the exchange. Of an error only the kind is named, because its message may quote what was read."""

@@ -168,6 +168,8 @@ def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error
         )
     reason = transport.farewell or reason_of(error)
     if not transport.initial_kex_done:
+        if reason == "No existing session":  # paramiko's words if the time is up
+            reason = "no answer"
         return HostUnreachable(
             f"{login} cannot be reached: {reason}, after the TCP connection was open and before the end of the key "
             "exchange",

@@ -37,4 +37,4 @@ def test_a_slow_exchange_is_reported_as_progress_of_its_host(monkeypatch):
             event = seen.get(timeout=30)
     finally:
         unsubscribe()
-    assert (event["event"], event["host"], event["step"]) == ("progress", "node3", "waiting for: read Unit")
+    assert (event["event"], event["host"], event["step"]) == ("progress", "node3", "waiting for: read Unit, read Clock")
