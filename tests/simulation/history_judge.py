@@ -121,7 +121,7 @@ class HistoryJudge:
     def _keeps_new_file(self, run: Run, process: Process, path: str) -> bool:
         """The exception to `fallback` for drift: a file that was edited under a running process need not return.
 
-        The file that replaced it then stays, even with a bad value. The apply must report that.
+        The file that replaced it then stays, even with a value that stops the daemon. The apply must report that.
         """
         texts = [str(run.error), *(entry["text"] for entry in run.judge.entries if entry["event"] == "note")]
         is_reported = any(f"{path}: the daemon never ran with the former file" in text for text in texts)
@@ -150,6 +150,8 @@ class HistoryJudge:
         former, process = before.process, after.process
         changes = self._list_changes(run, name)
         if former is None or former.stuck or process is former or _has_reset(changes):
+            return
+        if process is None and any(self._keeps_new_file(run, former, setting.path) for setting in self._settings):
             return
         require(process, "fallback", f"a failed apply leaves {self.daemon} on {name} stopped")
         is_rolled_back = _is_rolled_back(changes)
@@ -190,18 +192,26 @@ class HistoryJudge:
         """`planned`: an apply changes nothing that its plan did not show, apart from rolling back its own changes.
 
         The plan must have each step, and its diffs each value that the apply leaves in a file.
+        All applies of one reviewed plan count as one. They may also write again what a planned rollback has undone.
         """
         steps = [entry for entry in plan.entries if entry["event"] == "step" and entry["status"] == "would change"]
         for name in self.names:
             shown = [entry for entry in steps if entry["host"] == name]
-            own = [label for label in self._list_changes(run, name) if not label.startswith(_ROLLBACK)]
+            records = {run.record.name, *(record.name for record in plan.applies)}
+            attempts = [attempt for record in records for attempt, _ in self._attempts[record]]
+            made = [label for attempt in attempts for host, label in attempt.judge.changes if host == name]
+            own = [label for label in made if not label.startswith(_ROLLBACK)]
+            undone = [entry["step"] for entry in shown if entry["step"] in made]
             for label in (label for host, label in run.judge.changes if host == name):
                 is_shown = any(entry["step"] == label for entry in shown)
-                require(is_shown or _undoes(label, own), "planned", f"the plan does not show '{label}' on {name}")
+                is_redone = any(_undoes(rollback, [label]) for rollback in undone)
+                text = f"the plan does not show '{label}' on {name}"
+                require(is_shown or is_redone or _undoes(label, own), "planned", text)
             lines = [line for entry in shown for line in (entry.get("diff") or "").splitlines()]
             for setting in self._settings:
                 old, new = setting.read(before[name].files), setting.read(after[name].files)
-                is_back = any(new == setting.read(state.files) for state in self._list_beginnings(run, name))
+                earlier = [plan.files[name], *(state.files for state in self._list_beginnings(run, name))]
+                is_back = any(new == setting.read(files) for files in earlier)
                 text = f"the plan does not show that {setting.name} on {name} changes from {old} to {new}"
                 require(is_back or _shows(lines, setting, old, new), "planned", text)
 
