@@ -73,7 +73,8 @@ def report(page: Page, site: Path) -> Iterator[None]:
     page.goto((max(complete, key=lambda path: histories[path].counts["changed"]) / "report.html").absolute().as_uri())
     page.set_viewport_size({"width": 1000, "height": 570})
     section = page.locator("section.section", has_text="List of members").first
-    section.locator("details:has(.diff) summary").first.click()
+    page.goto(f"{page.url}#{section.locator('.step:has(.diff)').first.get_attribute('id')}")
+    expect(section.locator(".diff").first).to_be_visible()
     section.evaluate("section => window.scrollBy(0, section.getBoundingClientRect().top - 60)")
     yield
 

@@ -1,5 +1,6 @@
 """The report of a record: one HTML page that needs no network and no other file.
 
+It opens with the briefing, whose lines link to the folded rest.
 Steps, checks and gates come from the journal, other outputs from the executed notebooks.
 """
 
@@ -14,27 +15,42 @@ from pathlib import Path
 from runbook import outcomes
 from runbook._util.wording import FURTHER_GATES, first
 from runbook.records import templates
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.briefing.whole import report_summary
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.filtering import Filtering
 from runbook.records.grouping import alike, diff_lines, is_notable
 from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
+from runbook.records.links import Links
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
 from runbook.remote.executions.views import folded
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.remote.modes import DIFFERING, Status
+from runbook.views.lines import Line
 
 COLUMNS = 12
 """Maximum number of hosts that have a column of their own in the table of a section."""
+_PLACEHOLDERS = {
+    "RECORD": "is the directory of this page",
+    "SITE": "is the parameter file",
+    "DIRECTORY": "has the notebooks that were run",
+    "--verbose": "is an option of `runbook record show`",
+}
 
 
 def render(directory: Path, history: History) -> str:
     """Return the report of a record as an HTML page."""
+    shown = ShownRecord(directory, history, in_report=True)
+    summary = report_summary(shown)
     return templates.render(
         "report",
+        summary=summary,
+        placeholders=_placeholders(summary),
+        links=shown.links,
         history=history,
         opened=history.opened,
         seconds=(datetime.fromisoformat(history.finished) - datetime.fromisoformat(history.started)).total_seconds(),
@@ -51,7 +67,7 @@ def render(directory: Path, history: History) -> str:
         timelines=timelines(history),
         frame_style=templates.read("frame.css"),
         columns=COLUMNS,
-        changes=changes,
+        changes_by_id=lambda section: _changes_by_id(section, history.hosts, shown.links),
         folded=folded,
         status_table=status_table,
         totals=totals,
@@ -64,6 +80,12 @@ def render(directory: Path, history: History) -> str:
     )
 
 
+def _placeholders(summary: Sequence[Line]) -> list[str]:
+    """Return a sentence for each word of the summary that a reader of the page cannot know."""
+    text = " ".join(line.text for line in summary)
+    return [f"`{word}` {meaning}." for word, meaning in _PLACEHOLDERS.items() if word in text]
+
+
 def _verdicts(history: History) -> Counter[str]:
     """Count the checks of `History.counts` by their `verdict_text`."""
     sections = (section for chapter in history.chapters for section in chapter.counted)
@@ -73,6 +95,16 @@ def _verdicts(history: History) -> Counter[str]:
 def changes(section: SectionHistory, order: Sequence[str]) -> list[tuple[Entry, list[str]]]:
     """Return each distinct change and failure of a section once, with the hosts on which it occurred."""
     return list(alike(filter(is_notable, section.steps), order))
+
+
+def _changes_by_id(
+    section: SectionHistory, order: Sequence[str], links: Links
+) -> dict[str, list[tuple[Entry, list[str]]]]:
+    """Group `changes` by their id, so that a link to a step leads to its results on all hosts."""
+    groups: dict[str, list[tuple[Entry, list[str]]]] = {}
+    for step, hosts in changes(section, order):
+        groups.setdefault(links.of_step(section, step), []).append((step, hosts))
+    return groups
 
 
 def status_table(steps: Iterable[Entry]) -> dict[str, dict[str, list[Entry]]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from runbook._util.stdio import VISIBLE
@@ -22,12 +22,23 @@ class Line:
     """A line at a level of indentation. `style` is one of rich; the text must be clear without it.
 
     A `literal` line, such as a command or a row of a diff, is left to the terminal to wrap: it is copied as one line.
+    `link` is the id of the part of a page that has the details. A terminal ignores it.
     """
 
     text: str = ""
     depth: int = 0
     style: str = ""
     literal: bool = False
+    link: str = field(default="", compare=False)
+
+
+def linked(lines: Iterable[Line], link: str) -> Iterator[Line]:
+    """Give `link` to each line that has none. Indented lines continue the line above, and commands are for copying."""
+    for line in lines:
+        if line.link or line.depth or line.literal or not line.text:
+            yield line
+        else:
+            yield replace(line, link=link)
 
 
 def paragraphs(*blocks: Iterable[Line]) -> list[Line]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import itertools
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from playwright.sync_api import Browser, Page
+from playwright.sync_api import Browser, Page, expect
 
 from runbook.records import closing
 from runbook.records import index as listed
@@ -54,7 +55,12 @@ def index(browser: Browser, report: str) -> Iterator[Page]:
     opened.close()
 
 
+def unfold(page: Page) -> None:
+    page.get_by_role("button", name="Unfold all").click()
+
+
 def test_scripts_of_a_record_do_not_run(page: Page) -> None:
+    unfold(page)
     assert page.title().startswith("practice · apply · failed")
     assert page.frame_locator("iframe").locator("table.live").inner_text() == "live state"
 
@@ -64,12 +70,15 @@ def test_nothing_is_loaded_from_the_network(browser: Browser, report: str) -> No
     loaded: list[str] = []
     page.on("requestfinished", lambda request: loaded.append(request.url))
     page.goto(report)
+    unfold(page)
     page.frame_locator("iframe").locator("table.live").wait_for()
     assert loaded == [report]
     page.close()
 
 
 def test_frame_is_as_high_as_its_content(page: Page) -> None:
+    unfold(page)
+    expect(page.locator("iframe")).to_have_attribute("style", re.compile("height"))
     heights = page.locator("iframe").evaluate("frame => [frame.clientHeight, frame.contentDocument.body.offsetHeight]")
     assert 0 < heights[1] <= heights[0] <= heights[1] + 40
 
@@ -81,6 +90,7 @@ def test_page_fits_the_window(page: Page) -> None:
 
 def test_filter_shows_changes_or_failures_of_a_host(page: Page) -> None:
     shown = "[...document.querySelectorAll('article, tbody tr')].filter(e => e.checkVisibility()).length"
+    unfold(page)
     everything = page.evaluate(shown)
     page.get_by_role("radio", name="changes").check()
     assert page.locator("article:visible h2").count() == 1
@@ -149,7 +159,7 @@ def test_text_has_enough_contrast(page: Page) -> None:
 
 
 def test_diffs_are_unfolded_for_printing(page: Page) -> None:
-    diff = page.locator("details", has=page.locator("pre.diff")).first
+    diff = page.locator("details:has(> pre.diff)").first
     assert diff.get_attribute("open") is None
     page.evaluate("dispatchEvent(new Event('beforeprint'))")
     assert diff.get_attribute("open") is not None
@@ -163,8 +173,37 @@ def test_headings_and_links_lead_through_the_page(page: Page) -> None:
     )
     assert levels[0] == 1
     assert all(after - before <= 1 for before, after in itertools.pairwise(levels))
-    page.locator("nav a", has_text="Masters").click()
-    assert page.url.endswith("#chapter-2")
+    page.goto(f"{page.url}#chapter-2")
+    expect(page.locator("#chapter-2 h3")).to_be_in_viewport()
+
+
+def test_summary_is_on_the_first_screen_and_the_rest_is_folded(page: Page) -> None:
+    expect(page.locator("#summary .line").first).to_be_in_viewport()
+    assert page.locator("table:visible, h3:visible").count() == 0
+
+
+def test_link_unfolds_its_target_each_time_and_despite_the_filter(page: Page) -> None:
+    link, diff = page.locator("#summary a", has_text="file /etc/conf"), page.locator("pre.diff")
+    page.get_by_role("radio", name="failures").check()
+    link.click()
+    expect(diff).to_be_in_viewport()
+    page.locator("#chapter-1 > details > summary").click()
+    expect(diff).to_be_hidden()
+    link.click()
+    expect(diff).to_be_in_viewport()
+    page.reload()
+    expect(diff).to_be_in_viewport()
+
+
+def test_filter_unfolds_what_it_selects(page: Page) -> None:
+    page.get_by_role("radio", name="changes").check()
+    expect(page.locator("#chapter-1 table.steps")).to_be_visible()
+
+
+def test_printing_unfolds_chapters_and_fits_their_frames(page: Page) -> None:
+    printed = "dispatchEvent(new Event('beforeprint')), document.querySelector('iframe').style.height"
+    assert 40 < int(page.evaluate(printed).removesuffix("px")) < 200
+    assert page.locator("details:not([open])").count() == 0
 
 
 def test_images_frames_and_regions_have_names(page: Page) -> None:

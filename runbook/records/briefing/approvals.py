@@ -17,7 +17,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
             if gate["answer"] == "approved":
                 by_approval.setdefault(approval_of(gate), {})[gate["name"]] = None
     for approval, names in by_approval.items():
-        yield Line(f"{', '.join(names)}: approved by {approval}")
+        yield Line(f"{', '.join(names)}: approved by {approval}", link="gates")
 
 
 def approval_of(gate: Entry) -> str:

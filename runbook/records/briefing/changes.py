@@ -51,9 +51,12 @@ def _format_applied_changes(record: ShownRecord, changes: Sequence[SharedChange]
 def _count_by_chapter(record: ShownRecord, changes: Sequence[SharedChange]) -> Iterator[Line]:
     """Yield a line per chapter with its number of changes and their hosts, then the command that lists them all."""
     for title, group in groupby(changes, lambda change: change.chapter.title):
-        hosts = [step["host"] for change in group for step in change.steps]
-        yield Line(f"{MARKS[Status.CHANGED].symbol} {title}: {plural(len(hosts), 'change')} on {record.hosts(hosts)}")
-    yield Line(f"To list them: runbook record show {record.argument} --changed", literal=True)
+        members = list(group)
+        hosts = [step["host"] for change in members for step in change.steps]
+        text = f"{MARKS[Status.CHANGED].symbol} {title}: {plural(len(hosts), 'change')} on {record.hosts(hosts)}"
+        yield Line(text, link=record.links.of(members[0].chapter))
+    if not record.in_report:
+        yield Line(f"To list them: runbook record show {record.argument} --changed", literal=True)
 
 
 def _list_changes(record: ShownRecord, changes: Sequence[SharedChange], *, with_diffs: bool) -> Iterator[Line]:
@@ -66,15 +69,17 @@ def _list_changes(record: ShownRecord, changes: Sequence[SharedChange], *, with_
         members = list(group)
         numbers = ", ".join(dict.fromkeys(filter(None, (change.section.number for change in members))))
         place = f"{title} ({numbers})" if numbers else title
-        yield Line(f"{place}: {word} on {record.hosts(hosts)}", style="bold")
+        yield Line(f"{place}: {word} on {record.hosts(hosts)}", style="bold", link=record.links.of(members[0].section))
         waiting = []
         for change in members:
             if _is_only_waiting(change) and not record.verbose:
-                waiting.append(change.label)
+                waiting.append(change)
             else:
                 yield from _format_change(record, change, with_diffs)
         if waiting:
-            yield Line(f"{MARKS[word].symbol} may change after an earlier step: {', '.join(waiting)}", 1)
+            labels = ", ".join(change.label for change in waiting)
+            link = record.links.of(waiting[0].section)
+            yield Line(f"{MARKS[word].symbol} may change after an earlier step: {labels}", 1, link=link)
 
 
 def _is_only_waiting(change: SharedChange) -> bool:
@@ -90,12 +95,13 @@ def _format_change(record: ShownRecord, change: SharedChange, with_diffs: bool) 
     mark = MARKS[change.word]
     subject = f"{mark.symbol} {_format_label(change)}"
     texts = change.texts(record, with_diffs=with_diffs)
+    link = record.links.of_step(change.section, change.steps[0])
     if len(texts) == 1:
         (text,) = texts
-        yield Line(_append_summary(subject, text.summary), 1, mark.tone.style)
+        yield Line(_append_summary(subject, text.summary), 1, mark.tone.style, link=link)
         yield from diffs.lines(text.rows, 3, whole=record.verbose)
         return
-    yield Line(subject, 1, mark.tone.style)
+    yield Line(subject, 1, mark.tone.style, link=link)
     commonest = sorted(texts, key=lambda text: (-len(texts[text]), min(texts[text])))
     shown = commonest if record.verbose else commonest[:TEXTS]
     for text in shown:
@@ -132,5 +138,5 @@ def _list_section_drift(record: ShownRecord) -> Iterator[Line]:
     repeating = {result["section"] for result in results if result["kind"] == "findings" and result["rows"]}
     for chapter, section in record.sections:
         if section.drift and section.number not in repeating:
-            yield Line(f"{chapter.title} ({section.number}): drift", style="bold")
+            yield Line(f"{chapter.title} ({section.number}): drift", style="bold", link=record.links.of(section))
             yield Line(section.drift, 1)

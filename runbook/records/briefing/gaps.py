@@ -22,33 +22,47 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     yield from _unmet_claims(record)
     coverage = Coverage.of(history)
     if record.verbose:
-        yield from map(Line, coverage.lines())
+        yield from _coverage_lines(coverage)
         return
     unusual = Coverage.of_chapters([_without_routine(chapter) for chapter in history.last_runs], history.options)
     coverage = replace(coverage, omitted=unusual.omitted, explanations=unusual.explanations)
-    yield from map(Line, coverage.lines())
+    yield from _coverage_lines(coverage)
     if history.mode is Mode.VERIFY and (titles := _with_routine_gaps(record)):
-        yield Line(f"not verified: {'; '.join(titles)} (--verbose shows why)")
+        yield Line(f"not verified: {'; '.join(titles)}{_where_to_look(record)}", link="left-out")
+
+
+def _where_to_look(record: ShownRecord) -> str:
+    """Return the end of a line that omits its reason. In a report, the line links to the reason instead."""
+    return "" if record.in_report else " (--verbose shows why)"
+
+
+def _coverage_lines(coverage: Coverage) -> Iterator[Line]:
+    left_out = coverage.left_out()
+    for text in coverage.lines():
+        yield Line(text, link="left-out" if text in left_out else "about")
 
 
 def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
     """Yield the checks that fail in a plan, and do not fail it. Beside a change in their chapter, that is no alarm."""
     unmet = [
-        (chapter, check)
+        (chapter, section, check)
         for chapter, section in record.sections
         for check in section.checks
         if outcomes.verdict(check) is Verdict.FAILS and not outcomes.of_event(check, section.mode).is_failure
     ]
     if unmet and record.history.outcome.is_failure and not record.verbose:  # mostly they follow from its cause
-        numbers = (check["section"] or chapter.number for chapter, check in unmet)
-        yield Line(f"⚠ checks do not hold in {named('section', numbers)} (--verbose shows why)", style="yellow")
+        numbers = (check["section"] or chapter.number for chapter, _, check in unmet)
+        text = f"⚠ checks do not hold in {named('section', numbers)}{_where_to_look(record)}"
+        _, first_section, _ = unmet[0]
+        yield Line(text, style="yellow", link=record.links.of(first_section))
         return
-    for chapter, check in unmet:
+    for chapter, section, check in unmet:
+        link = record.links.of(section)
         place = check["section"] or chapter.title
         if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
-            yield Line(f"check fails now ({place}): {_by_problem(record, check['evidence'])}")
+            yield Line(f"check fails now ({place}): {_by_problem(record, check['evidence'])}", link=link)
         else:
-            yield Line(f"⚠ does not hold ({place}): {outcomes.describe(check)}", style="yellow")
+            yield Line(f"⚠ does not hold ({place}): {outcomes.describe(check)}", style="yellow", link=link)
 
 
 def _by_problem(record: ShownRecord, evidence: str) -> str:

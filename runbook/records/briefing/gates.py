@@ -17,7 +17,8 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield the gates that a plan foresees."""
     approvals = expected_approvals(record.history.sections)
     for approval in approvals:
-        yield Line(approval.heading, style="bold red" if approval.is_outage else "bold yellow")
+        style = "bold red" if approval.is_outage else "bold yellow"
+        yield Line(approval.heading, style=style, link="expected-gates")
         yield from _writer(record).lines(approval.cost)
     if approvals and record.history.outcome.is_failure:
         yield Line("This list of gates is incomplete: a part of the plan failed.", style="yellow")

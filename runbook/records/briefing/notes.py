@@ -14,7 +14,7 @@ def unfinished(record: ShownRecord) -> Iterator[Line]:
     history = record.history
     for text in dict.fromkeys(history.notes):
         if history.note_levels.get(text) == NoteLevel.UNFINISHED:
-            yield Line(f"⚠ {text}", style="yellow")
+            yield Line(f"⚠ {text}", style="yellow", link="notes")
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
@@ -39,6 +39,6 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 def _hanging(text: str, style: str = "") -> Iterator[Line]:
     """Indent the further lines of a text, so that none of them passes for a line of the briefing."""
     first, _, rest = text.partition("\n")
-    yield Line(first, style=style)
+    yield Line(first, style=style, link="notes")
     if rest:
         yield Line(rest, 1, style)

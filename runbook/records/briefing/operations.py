@@ -8,7 +8,7 @@ from runbook.records.briefing import changes, findings
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.journal import Entry
 from runbook.records.section_history import expected_gates
-from runbook.views.lines import Line, paragraphs
+from runbook.views.lines import Line, linked, paragraphs
 from runbook.views.marks import MARKS
 from runbook.views.tables import folded
 
@@ -24,7 +24,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     blocks += [map(_marked, concluded.get("lines", ())), findings.lines(record)]
     if record.verbose or not concluded.get("covers_changes"):
         blocks.append(changes.lines(record))
-    yield from paragraphs(*blocks)
+    yield from linked(paragraphs(*blocks), _link(record))
 
 
 def conclusion(record: ShownRecord) -> Iterator[Line]:
@@ -33,8 +33,14 @@ def conclusion(record: ShownRecord) -> Iterator[Line]:
         verdict = concluded["verdict"]
         if record.history.outcome.is_failure:  # a later section may have disproved it
             verdict = verdict.replace(f"{MARKS['ok'].symbol} ", "Reported before the run failed: ")
-        yield from map(_marked, verdict.splitlines())
+        yield from linked(map(_marked, verdict.splitlines()), _link(record))
         yield from (Line(command, 1, literal=True) for command in concluded["commands"])
+
+
+def _link(record: ShownRecord) -> str:
+    """Return the id of the operation in the report; empty if the operation has not started."""
+    runs = record.history.last_runs
+    return record.links.of(runs[-1]) if runs else ""
 
 
 def _marked(text: str) -> Line:

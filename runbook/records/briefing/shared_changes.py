@@ -47,7 +47,8 @@ class SharedChange:
         """Return each distinct text with its hosts. Hosts that differ only in their own name or address share one."""
         is_in_gate = self.section.expected and all(step.get("lists_tasks") for step in self.steps)
         if is_in_gate and not record.verbose:
-            return {ChangeText("see the gate below", ()): self.hosts}
+            where = "above" if record.in_report else "below"
+            return {ChangeText(f"see the gate {where}", ()): self.hosts}
         texts = []
         for step in self.steps:
             diff = step.get("diff", "") if with_diffs else ""

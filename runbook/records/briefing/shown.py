@@ -12,6 +12,7 @@ from runbook import outcomes
 from runbook._util.paths import upwards
 from runbook._util.wording import first
 from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.links import Links
 from runbook.remote.modes import Mode
 from runbook.views.tables import WIDEST
 
@@ -22,12 +23,20 @@ _SELECTION = ("chapters", "from", "to", "hosts")
 
 @dataclass(frozen=True)
 class ShownRecord:
-    """A record, and how to show it: with tables of at most `width` columns and, if `verbose`, with nothing left out."""
+    """A record, and how to show it: with tables of at most `width` columns and, if `verbose`, with nothing left out.
+
+    `in_report`: the lines are for `report.html`, which moves with its record. They have placeholders instead of paths.
+    """
 
     directory: Path
     history: History
     width: int = WIDEST
     verbose: bool = False
+    in_report: bool = False
+
+    @cached_property
+    def links(self) -> Links:
+        return Links(self.history)
 
     @cached_property
     def sections(self) -> list[tuple[ChapterHistory, SectionHistory]]:
@@ -37,15 +46,25 @@ class ShownRecord:
     @property
     def argument(self) -> str:
         """The record as an argument of a command."""
+        if self.in_report:
+            return "RECORD"
         return shlex.quote(str(self.directory))
 
     @property
     def site_argument(self) -> str:
         """The parameter file as an argument of a command; `SITE` if the record does not name it."""
-        file = Path(self.history.inputs.get("site_file") or "SITE")
+        if self.in_report:
+            return "SITE"
+        return shlex.quote(self.name_file(self.history.inputs.get("site_file") or "SITE"))
+
+    def name_file(self, path: str) -> str:
+        """Return the path of a file, relative if that of the record is. A report gets only the name."""
+        file = Path(path)
+        if self.in_report:
+            return file.name
         if not self.directory.is_absolute() and file.is_relative_to(Path.cwd()):
             file = file.relative_to(Path.cwd())
-        return shlex.quote(str(file))
+        return str(file)
 
     def command(self, mode: Mode) -> str:
         """Return the command that runs the same chapters on the same hosts, in this mode."""
@@ -53,7 +72,8 @@ class ShownRecord:
         words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
         notebooks = options.get("notebooks")
         if notebooks and Path(notebooks).resolve() != upwards("notebooks").resolve():
-            words.append(f"--notebooks {shlex.quote(notebooks)}")
+            directory = "DIRECTORY" if self.in_report else shlex.quote(notebooks)
+            words.append(f"--notebooks {directory}")
         # The option makes a plan, and so its apply, repeat the drills. A verify has not asked for that.
         if options.get("active_checks") and (self.history.mode, mode) != (Mode.VERIFY, Mode.PLAN):
             words.append("--active-checks")

@@ -1,6 +1,8 @@
-"""The order of a briefing. What matters most comes last, because that stays on the screen."""
+"""The order of a briefing. A terminal keeps the last lines on the screen, and a page shows the first ones."""
 
 from __future__ import annotations
+
+from collections.abc import Callable, Iterator
 
 from runbook.records import journal
 from runbook.records.briefing import approvals, changes, failures, gaps, gates, next_command, notes, operations
@@ -10,23 +12,58 @@ from runbook.views.lines import Line, paragraphs
 
 def briefing(record: ShownRecord) -> list[Line]:
     """Return the briefing on a record. Scripts read its last two lines: the outcome with counts, and the directory."""
-    history = record.history
-    try:
-        lines = _parts(record)
-    except journal.MALFORMED as error:  # the outcome, and the exit status, must still reach the operator
-        lines = [Line(f"✗ {reason}") for _, reason in history.failures]
-        lines.append(Line(f"⚠ this record cannot be summed up ({error!r}): read its report.html", style="yellow"))
-    counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
-    return [*lines, Line(f"{history.outcome_text}: {counts}", literal=True), Line(str(record.directory), literal=True)]
+    lines = _parts_or_reasons(_for_terminal, record, "read its report.html")
+    return [*lines, _counts(record), Line(str(record.directory), literal=True)]
 
 
-def _parts(record: ShownRecord) -> list[Line]:
-    subject = operations if record.history.operation else changes
+def report_summary(record: ShownRecord) -> list[Line]:
+    """Return the briefing as `report.html` opens with it: the failures come first."""
+    return _parts_or_reasons(_for_report, record, "read the chapters below")
+
+
+def _for_terminal(record: ShownRecord) -> list[Line]:
     return paragraphs(
-        list(notes.unfinished(record)),
-        subject.lines(record),
+        notes.unfinished(record),
+        _subject(record),
         gates.lines(record),
-        [*approvals.lines(record), *gaps.lines(record), *notes.lines(record)],
+        _remarks(record),
         failures.lines(record),
         [*operations.conclusion(record), *next_command.lines(record)],
     )
+
+
+def _for_report(record: ShownRecord) -> list[Line]:
+    return paragraphs(
+        notes.unfinished(record),
+        failures.lines(record),
+        operations.conclusion(record),
+        gates.lines(record),  # a long plan would push an outage off the screen
+        _subject(record),
+        [_counts(record), *_remarks(record)],
+        next_command.lines(record),
+    )
+
+
+def _parts_or_reasons(parts: Callable[[ShownRecord], list[Line]], record: ShownRecord, hint: str) -> list[Line]:
+    """Return the parts or, if the record is malformed, only why its chapters failed."""
+    try:
+        return parts(record)
+    except (*journal.MALFORMED, OSError) as error:  # the outcome must still be shown, and the record closed
+        lines = [Line(f"✗ {reason}") for _, reason in record.history.failures]
+        return [*lines, Line(f"⚠ this record cannot be summed up ({error!r}): {hint}", style="yellow")]
+
+
+def _subject(record: ShownRecord) -> Iterator[Line]:
+    if record.history.operation:
+        return operations.lines(record)
+    return changes.lines(record)
+
+
+def _remarks(record: ShownRecord) -> list[Line]:
+    return [*approvals.lines(record), *gaps.lines(record), *notes.lines(record)]
+
+
+def _counts(record: ShownRecord) -> Line:
+    history = record.history
+    counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
+    return Line(f"{history.outcome_text}: {counts}", literal=True, link="chapters")

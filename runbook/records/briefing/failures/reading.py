@@ -32,7 +32,7 @@ def failures_of(record: ShownRecord) -> Iterator[Failure]:
         if chapter.outcome.is_failure:
             for section in chapter.counted:
                 yield from _of_section(record, chapter, section)
-            yield from _of_ending(chapter, history.stopped)
+            yield from _of_ending(record, chapter)
     for reason in dict.fromkeys(filter(None, [history.interruption, history.stopped])):
         yield _of_text(reason)
 
@@ -60,8 +60,9 @@ def _place(chapter: ChapterHistory, section: SectionHistory | None = None) -> st
     return chapter_name(chapter.number, chapter.title)
 
 
-def _of_ending(chapter: ChapterHistory, stopped: str | None) -> Iterator[Failure]:
+def _of_ending(record: ShownRecord, chapter: ChapterHistory) -> Iterator[Failure]:
     """Yield why a chapter was cut short, unless the error of a section states that."""
+    stopped = record.history.stopped
     cut = [section for section in chapter.counted if section.outcome is Outcome.DIED]
     reason = _CELL.sub("", chapter.reason or "")
     if any(reason == section.error for section in chapter.counted):
@@ -73,6 +74,7 @@ def _of_ending(chapter: ChapterHistory, stopped: str | None) -> Iterator[Failure
     if reason:
         failure = _of_text(reason)
         failure.places = [_place(chapter, section) for section in cut] or [_place(chapter)]
+        failure.link = record.links.of(cut[0] if cut else chapter)
         yield failure
 
 
@@ -86,7 +88,10 @@ def _of_section(record: ShownRecord, chapter: ChapterHistory, section: SectionHi
     failures[-1].state += _unchanged(chapter, section, set(record.history.hosts))
     for failure in failures:
         failure.places = [_place(chapter, section)]
-    return _with_findings(record, failures, _findings(record, chapter, section))
+    failures = _with_findings(record, failures, _findings(record, chapter, section))
+    for failure in failures:
+        failure.link = record.links.of(section)
+    return failures
 
 
 def _of_events(section: SectionHistory, hosts: Collection[str]) -> Iterator[Failure]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
 
 from runbook._util.wording import first
 from runbook.records.briefing import gates
@@ -30,18 +29,19 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         failures = group_by_dead_host(failures, addresses)
     for failure in failures:
         yield from _entry(record, failure)
-    yield from (Line(text, style="yellow", literal=True) for text in (*_unknown(record), *history.unfinished))
+    yield from (Line(text, style="yellow", literal=True, link="failures") for text in _unknown(record))
+    yield from (Line(text, style="yellow", literal=True) for text in history.unfinished)
     if not failures:
         return
     if command := next_command(record, failures):
         yield Line(command, style="bold", literal=True)
-    if not record.verbose:
+    if not record.verbose and not record.in_report:
         yield Line(f"Whole log: runbook record show {record.argument} --failed", style="dim", literal=True)
 
 
 def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
     cause, *further = failure.message.split("\n")
-    yield Line(_heading(record, failure, cause), style="bold red")
+    yield Line(_heading(record, failure, cause), style="bold red", link=failure.link)
     if failure.gate:
         yield from gates.cost_lines(record, failure.gate)
     yield from (Line(text, 1) for text in further)
@@ -89,9 +89,7 @@ def _parameters(record: ShownRecord, parameters: Iterable[Entry]) -> Iterator[st
     """Yield where the suspected values are written, and why they are suspected."""
     places = []
     for parameter in parameters:
-        file = Path(parameter["file"])
-        if not record.directory.is_absolute() and file.is_relative_to(Path.cwd()):
-            file = file.relative_to(Path.cwd())
+        file = record.name_file(parameter["file"])
         reason = "the error mentions" if parameter["mentioned"] else "possible cause: this run changed"
         places.append((f"{parameter['field']} ({file}:{parameter['line']})", reason))
     for reason, fields in _by_text(places).items():
