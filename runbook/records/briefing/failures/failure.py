@@ -17,7 +17,7 @@ class Failure:
     state: pairs of a host and what became of it. parameters: as `runbook.site.suspects.Suspect`.
     error_hints: those of the errors that ended its sections, such as the way on after a rollback.
     command: the next command of a finding, with its place.
-    link: the id of its first place in the report.
+    link: the id of the part of the report that shows its first occurrence.
     varies: whether the texts of the other hosts differ from these, as in a name or an address.
     is_unanswered: it is a step that got no answer. is_dead_host: it is the finding that its hosts do not answer.
     """
