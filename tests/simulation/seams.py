@@ -33,7 +33,7 @@ from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
 from runbook.records import record
 from runbook.remote.engine import fetching, host_note
-from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.script_runner import ScriptRunner
 from runbook.remote.engine.step import NO_PROBE
 from runbook.remote.ssh.session import ConnectionLost, SshSession
 from runbook.remote.ssh.shell import Frame, Piece, Transcript
@@ -84,7 +84,7 @@ class World:
     """What the seams lead to. `naps`: how often in a row the product has slept while nothing was going to happen."""
 
     process: ClassVar[Process]
-    run: ClassVar[HostRun | None] = None
+    run: ClassVar[ScriptRunner | None] = None
     naps: ClassVar[int] = 0
     batches: ClassVar[dict[str, FactBatch]] = {}
     shown: ClassVar[dict[str, tuple[object, facts.Shown]]] = {}
@@ -162,7 +162,7 @@ def _shown(cluster: Cluster, host: Host) -> facts.Shown:
     return World.shown[host.name][1]
 
 
-def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> Frame:
+def _frame(process: Process, host: Host, run: ScriptRunner | None, piece: Piece) -> Frame:
     if batch := World.batches.get(piece.text):
         model = _shown(process.cluster, host)
         return _Answered(status=0, answers={fact: model.answer(fact) for fact in batch.facts})
@@ -173,7 +173,7 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     if run is None:
         return Frame(shell.answer(process.cluster, host, piece.text), status=0)
     kind, _, index = piece.key.partition("-")
-    planned = run._runs[int(index)]
+    planned = run.progress.runs[int(index)]
     if kind == "probe":
         return Frame("" if piece.text == NO_PROBE else shell.probe(host, planned.step), status=0)
     process.judge.running_script(host.name, planned.step.label)
@@ -193,7 +193,7 @@ def _script_of(batch: FactBatch) -> str:
 
 
 def _telling_the_steps(execute: Callable[..., Transcript]) -> Callable[..., Transcript]:
-    def told(run: HostRun, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
+    def told(run: ScriptRunner, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         World.run = run
         return execute(run, pieces, exclusive)
 
@@ -286,7 +286,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(time, "sleep", _sleep)
         patch.setattr(concurrency, "ThreadPoolExecutor", _OneThread)
         patch.setattr(SshSession, "execute", _execute)
-        patch.setattr(HostRun, "_execute", _telling_the_steps(HostRun._execute))
+        patch.setattr(ScriptRunner, "_execute", _telling_the_steps(ScriptRunner._execute))
         patch.setattr(fetching, "script_of", _script_of)
         patch.setattr(fetching, "_fetched", lambda frame: frame)
         patch.setattr(FactBatch, "answers", lambda batch, frame: frame.answers)

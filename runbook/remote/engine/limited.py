@@ -66,7 +66,7 @@ class LimitedWaves:
             paths = [*effect.files, *watched, *(unedited if change.is_broad else ())]
             effects[change.step] = replace(effect, files=dict.fromkeys(paths, ()))
             self.limit.record(run.host, effects[change.step])
-        run.act()
+        run.apply_wave()
         after = self._read(run, list({path for effect in effects.values() for path in effect.files}))
         before |= unedited
         altered = {path: marks for path, marks in after.items() if set(marks).isdisjoint(before.get(path, ()))}

@@ -1,22 +1,28 @@
-"""The life cycle of steps on one host: probe, plan, change, and probe again, in as few executions as possible.
+"""`HostRun` takes the steps of one host through one call: read, plan, change, and read again to confirm.
 
-To probe a step is to fetch its facts and to run its probe, if it has one. The first execution of a script on the host
-probes all steps, which share their facts. The next one makes the changes, and probes each step again after its change.
+To *probe* a step is to fetch its facts and to run its probe script, if it has one. The first SSH execution probes all
+steps, which share their facts. The next one makes the changes, and probes each step again after its change.
 
 A *wave* consists of the steps that can be planned from what is known now. It ends before a step whose current state a
 pending change may alter, such as a file that a package may install. That step is probed at the end of the wave's
 execution, and the next wave is planned from the output. A fact that only another one leads to costs an execution more.
+
+A step is *open* until it has a result, which goes to the journal at once. The host's *state file* lists its unfinished
+changes, for a rollback (`undo_log.py`). `HostRun` only coordinates these parts:
+
+- `host_progress.py` knows which steps are open, and records their results.
+- `planning.py` plans the next wave, or predicts all results.
+- `wave_script.py` builds the script of a wave.
+- `script_runner.py` sends scripts, and decides whether to reconnect.
 """
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
-from runbook.events import emit_progress
 from runbook.facts.as_found import AsFound
 from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
@@ -25,31 +31,36 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.engine import host_note
 from runbook.remote.engine.change import Change
-from runbook.remote.engine.choices import Choices, of_step, record_choice
-from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
+from runbook.remote.engine.choices import Choices, of_step
+from runbook.remote.engine.fetching import PendingFacts, host_facts
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.guarding import leave_out, unchangeable
-from runbook.remote.engine.prediction import limit_of_rollback, unknown_until
+from runbook.remote.engine.host_progress import HostProgress
+from runbook.remote.engine.planning import Predictor, plan_wave
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
-from runbook.remote.engine.step import ANYTHING, NO_PROBE, Step
+from runbook.remote.engine.script_runner import ScriptRunner
+from runbook.remote.engine.step import NO_PROBE, Step
 from runbook.remote.engine.step_run import NOTHING as NOTHING
 from runbook.remote.engine.step_run import StepRun
 from runbook.remote.engine.undo_log import UndoLog
-from runbook.remote.executions import recording
+from runbook.remote.engine.wave_script import Wave
 from runbook.remote.gates.limit import FileMarks
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
-from runbook.remote.ssh.relay import NOTICE, Delivery
+from runbook.remote.ssh.relay import Delivery
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
-from runbook.remote.ssh.shell import Frame, Piece, Transcript, quote
-from runbook.remote.ssh.state_directory import Upload, state_path
-from runbook.remote.ssh.uploads import reporting
+from runbook.remote.ssh.shell import Frame, Piece, Transcript
+from runbook.remote.ssh.state_directory import Upload
 from runbook.secrets import mask
 
 
 @dataclass
 class HostRun:
-    """The steps of one call on one host.
+    """The steps of one call on one host. Without the gates and preconditions that `Waves` adds, an apply is:
+
+        run.probe_and_plan()
+        while not run.finished:
+            run.apply_wave()
 
     record: the name of the record, under which the host keeps backups.
     seconds: how long a script or an upload may take without progress.
@@ -60,8 +71,7 @@ class HostRun:
     choices: what a reviewed plan or an earlier attempt has chosen for the steps.
     installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
         sets it if it finds the first.
-    ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
-    undo: where the changes are logged for a rollback. was_well: whether the host's daemon worked before them.
+    undo: where the changes are logged for a rollback. was_well: whether the host's daemon was healthy before them.
     readers: the daemons that read its files, besides those among the steps.
     as_found: the differences from the parameters that the host keeps.
     condition: in a plan, when the apply makes these changes, if it does not always.
@@ -79,21 +89,21 @@ class HostRun:
     unsupported: str = field(default="", init=False)
     choices: Choices = field(default_factory=Choices, kw_only=True)
     installing: str = field(default="", kw_only=True)
-    ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
     undo: UndoLog | None = field(default=None, kw_only=True)
     was_well: bool = field(default=False, init=False)
     readers: Sequence[Restartable] = field(default=(), kw_only=True)
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
     reading: HostFacts | None = field(default=None, kw_only=True)
-    condition: str = field(default="", init=False)
-    _runs: list[StepRun] = field(init=False)
-    _wave: list[StepRun] = field(default_factory=list)
-    _reconnects: int = 0
-    _began: float = field(default_factory=time.monotonic)
+    condition: str = field(default="", kw_only=True)
+    # These private names were released as arguments. They are accepted and ignored.
+    _wave: InitVar[object] = None
+    _reconnects: InitVar[object] = None
+    _began: InitVar[object] = None
 
-    def __post_init__(self) -> None:
-        self._runs = [StepRun(index, step) for index, step in enumerate(self.steps)]
-        self._wave = []
+    def __post_init__(self, *_ignored: object) -> None:
+        self._progress = HostProgress(self.host, self.mode, self.steps)
+        self._runner = ScriptRunner(self.session, self._progress, self.record, self.seconds)
+        self._next_wave = Wave()
 
     @property
     def host(self) -> str:
@@ -103,17 +113,22 @@ class HostRun:
     @property
     def results(self) -> tuple[StepResult, ...]:
         """The results so far."""
-        return tuple(run.result for run in self._runs if run.result is not None)
+        return tuple(run.result for run in self._progress.runs if run.result is not None)
 
     @property
     def changes(self) -> list[tuple[Step, Change]]:
         """The changes that the next wave will make."""
-        return [(run.step, run.pending) for run in self._wave if run.pending is not None and run.result is None]
+        return [(run.step, change) for run, change in self._next_wave.changes]
+
+    @property
+    def ahead(self) -> list[tuple[Step, Change]]:
+        """The changes of later waves whose gates are asked before the next one (`Step.plan_ahead`)."""
+        return self._next_wave.ahead
 
     @property
     def predicted(self) -> list[tuple[Step, Change]]:
         """In plan and verify mode, the changes that an apply would make."""
-        return [(run.step, run.pending) for run in self._runs if run.pending is not None]
+        return [(run.step, run.pending) for run in self._progress.runs if run.pending is not None]
 
     @property
     def preconditions(self) -> list[Precondition]:
@@ -129,26 +144,28 @@ class HostRun:
     @property
     def failed_scripts(self) -> set[str]:
         """The labels of the steps whose script has exited with an error."""
-        return {run.step.label for run in self._runs if run.output}
+        return {run.step.label for run in self._progress.runs if run.output}
 
     @property
     def finished(self) -> bool:
         """Whether every step has a result."""
-        return not self._left
+        return not self._progress.open
 
     def file_marks(self, step: Step) -> FileMarks:
-        """Return the marks of the files of one of the steps, at its last probe."""
-        return marks_of_step(step, next(run.reading for run in self._runs if run.step is step))
+        """Return the marks, by which a reviewed plan notices an edit, of the files of a step at its last probe."""
+        return marks_of_step(step, next(run.reading for run in self._progress.runs if run.step is step))
 
     @property
     def daemons(self) -> dict[str, Restartable]:
         """The steps that keep a daemon running, with their guards, by label."""
-        return {run.step.label: daemon for run in self._runs if (daemon := as_daemon(run.step))}
+        return {run.step.label: daemon for run in self._progress.runs if (daemon := as_daemon(run.step))}
 
     @property
     def withheld_daemons(self) -> list[str]:
         """The labels of the `daemons` whose change was due, and was skipped."""
-        skipped = (run for run in self._runs if run.pending and run.result and run.result.status is Status.SKIPPED)
+        skipped = (
+            run for run in self._progress.runs if run.pending and run.result and run.result.status is Status.SKIPPED
+        )
         return [run.step.label for run in skipped if as_daemon(run.step)]
 
     @property
@@ -158,25 +175,33 @@ class HostRun:
         return any(change.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
 
     @property
-    def is_in_turn(self) -> bool:
-        """Whether something was changed for a daemon, which may now depend on the remaining steps."""
-        return bool(self.daemons) and any(run.attempted for run in self._runs)
+    def has_begun_daemon_change(self) -> bool:
+        """Whether this run has a daemon step and has sent a change. Ctrl-C then waits for the remaining steps."""
+        return bool(self.daemons) and self._progress.has_sent_change
 
     @property
     def has_broken_daemon(self) -> bool:
         """Whether the script of a restart has failed, after this run changed something for a daemon that ran."""
-        restarts = self.undo[self.host].restarts if self.undo and self.failed_scripts else ()
+        if self.undo is None or not self.failed_scripts:
+            return False
+        restarts = self.undo[self.host].restarts
         return any(restart.former.instance and restart.label in self.failed_scripts for restart in restarts)
 
-    def with_steps(self, steps: Sequence[Step]) -> HostRun:
-        """Return a new run on this host, whose changes are not rolled back."""
-        return HostRun(self.session, steps, self.mode, self.record, self.seconds, as_found=self.as_found)
+    def with_steps(self, steps: Sequence[Step], *, condition: str = "") -> HostRun:
+        """Return a new run of other steps on this host. It has no `undo`, so its changes are not rolled back."""
+        return HostRun(
+            self.session, steps, self.mode, self.record, self.seconds, as_found=self.as_found, condition=condition
+        )
+
+    def remember_health(self, is_healthy: bool) -> None:
+        """Set `was_well`, which is stored with each restart that the next waves begin."""
+        self.was_well = is_healthy
 
     def read_for(self, step: Step) -> HostFacts:
         """Read the host for one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
         other = self.with_steps([step])
         other._probe()
-        (run,) = other._runs
+        (run,) = other._progress.runs
         if run.error is not None:
             raise run.error
         return run.facts
@@ -186,213 +211,155 @@ class HostRun:
         daemon = self.daemons[label]
         return daemon.read_daemon(self.read_for(daemon))
 
-    def read_note(self) -> None:
-        """Let `undo` read the note of a host that no call has probed. Raises the errors of a connection."""
+    def read_state_file(self) -> None:
+        """Load the host's state file into `undo`, unless a call has done that. Raises the errors of a connection."""
         if self.undo is not None and not self.undo.has_read(self.host):
             self.undo.read(self.session, host_facts(self.session, self.mode), self.record)
 
     def run_script(self, script: str, label: str = "end of a change") -> None:
-        """Run the deferred end of a recorded change. Raises StepFailed, and the errors of a connection."""
-        execution = recording.sending(self.host, label, script)
-        piece = Piece("0", script, subject=label)
-        (frame,) = self.session.execute([piece], self._deadline, exclusive=True).frames.values()
-        execution.end(frame.status, frame.printed)
-        if frame.status:
-            raise StepFailed(mask(frame.err.strip()) or f"exited with status {frame.status}")
+        """Run and record a script that completes a change. Raises StepFailed, and the errors of a connection."""
+        self._runner.send_script(script, label)
 
-    def guarded(self, action: Callable[[], None]) -> None:
-        """Call `action`, and turn an error into results of the remaining steps, so that the other hosts continue.
+    def call_and_record_errors(self, action: Callable[[], None]) -> None:
+        """Call `action`. If it raises a RunbookError, end all open steps with that, so that the other hosts continue.
 
-        Raises RecordError if a result cannot be recorded.
+        The first open step fails, and the others are skipped; or all are `unreachable`. Only RecordError is raised.
         """
         try:
             action()
         except HostUnreachable as error:
-            self._end(Status.UNREACHABLE, error)
+            self._progress.record_error(Status.UNREACHABLE, error)
         except RecordError:  # no work continues unrecorded
             raise
         except RunbookError as error:
-            self._end(Status.FAILED, error)
+            self._progress.record_error(Status.FAILED, error)
 
-    def look(self, steps: Sequence[Step] | None = None) -> None:
-        """Probe the remaining steps and plan the next wave; in plan and verify mode, determine all results.
+    def probe_and_plan(self, steps: Sequence[Step] | None = None) -> None:
+        """Read the host, and plan the steps that have no result yet. The host is not changed.
 
-        `steps` are a newer description of the steps. After the first change, they only replace those of their labels.
+        An apply plans the next wave; `plan` and `verify` record all results. `undo` gets the host's state file and its
+        daemons. `steps` are a newer description of the steps: once one has a result or was sent, they only replace
+        those with their labels. Raises StepFailed, and the errors of a connection.
         """
-        untouched = not any(run.result or run.attempted for run in self._runs)
-        if steps is not None and untouched:
-            self.steps = steps
-            self.__post_init__()
-        elif steps is not None:
-            newer = {step.label: step for step in steps}
-            for run in self._left:
-                run.step = newer.get(run.step.label, run.step)
-        if untouched:
-            self._began = time.monotonic()
+        self._update_steps(steps)
         facts = self._probe()
-        if self.undo is not None and self._needs_note:
+        if self.undo is not None and self._needs_state_file:
             self.undo.read(self.session, facts, self.record if self.mode is Mode.APPLY else None)
-        if self._is_unsupported():
+        if self._end_if_unsupported():
             return
         if self._add_guards():
             self._probe()
         if self.undo is not None:
             self.undo.daemons(self.host).update({daemon.label: daemon for daemon in self.readers} | self.daemons)
-        for run in self._left:
+        for run in self._progress.open:
             if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
                 run.step = run.step.with_choice(chosen)
         self._plan()
 
-    @property
-    def _needs_note(self) -> bool:
-        """Whether the next probe reads the host's note: in an apply until the first change, otherwise once."""
-        if self.undo is None or any(run.attempted for run in self._runs):
-            return False
-        return self.mode is Mode.APPLY or (self.undo.announces and not self.undo.has_read(self.host))
-
-    def _is_unsupported(self) -> bool:
-        """End the run if the daemons of the host cannot be changed: skip it in verify mode, or raise StepFailed."""
-        if self.support is None or not self._left:
-            return False
-        support = self.support(self._left[0].facts)
-        if support.level >= SupportLevel.CHANGE:
-            return False
-        self.unsupported = support.cause
-        if self.mode is not Mode.VERIFY:
-            raise StepFailed(unchangeable(support), leave_out(self.host, support))
-        self.skip(f"not evaluated: {support.cause}")
-        return True
-
-    def _add_guards(self) -> bool:
-        """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
-        replaced = False
-        for run in self._left:
-            try:
-                step = self.with_guards(run.step, run.facts) if self.with_guards else run.step
-            except FactUnknown as error:  # the step may concern a daemon, so it must not run without guards
-                self._end(Status.FAILED, error, run)
-                break
-            replaced |= step is not run.step
-            run.step = step
-        return replaced
-
     def is_converged(self) -> bool:
-        """Return whether the host is known to have no difference. Nothing is recorded."""
+        """Read the host, and return whether no step has a change to make; False after an error. Nothing is recorded."""
         try:
             self._probe()
-            return all(change is None or change.kept for change in (run.plan() for run in self._runs))
+            return all(change is None or change.kept for change in (run.plan() for run in self._progress.runs))
         except RunbookError:
             return False
 
     def upload(self) -> None:
-        """Upload the files of the wave that have not arrived yet.
+        """Upload the files of the next wave that have not arrived yet, and enter their paths in `deliveries`.
 
         If an upload fails, its step fails and the steps after it are skipped.
         """
-        for run in self._wave:
-            for upload in run.pending.uploads if run.pending and run.result is None else ():
+        for run, change in self._next_wave.changes:
+            for upload in change.uploads:
                 delivery = self.deliveries.get(upload, Delivery(None))
                 try:
-                    path = delivery.path or self.session.upload(upload, self._deadline, reporting(self.host, upload))
+                    path = delivery.path or self._runner.send_file(upload)
                 except StepFailed as error:
-                    self._end(Status.FAILED, error, run)
+                    self._progress.record_error(Status.FAILED, error, run)
                     return
                 self.deliveries[upload] = replace(delivery, path=path)
 
-    def act(self) -> None:
-        """Make the changes of the current wave, probe again, and plan the next wave."""
+    def apply_wave(self) -> None:
+        """Make the changes of the next wave on the host, record their results, and plan the wave after it.
+
+        After a lost connection, the host is read and planned again: the next wave then has what is still missing.
+        Raises StepFailed, and the errors of a connection, while steps are still open.
+        """
         try:
             self.upload()
             if self.finished:  # an upload failed
                 return
             if labels := [step.label for step, _ in self.changes]:
                 begin_change(self.host, *labels)
-            transcript = self._send(self._pieces())
+            transcript = self._runner.send_changes(self._next_wave.runs, self._prepare_wave())
         except ShellBroken as broken:
-            self._judge(broken.transcript)
+            self._record_wave_results(broken.transcript)
             if not self.finished:
                 raise
             return
         except (ConnectionLost, DeadlinePassed) as broken:
-            succeeded = self._judge(broken.transcript)
+            succeeded = self._record_wave_results(broken.transcript)
             if self.finished:
                 return
             if not succeeded:  # nothing is tried again after a failure
                 raise
-            self._reconnect_after(broken)
+            self._runner.count_retry_or_raise(broken)
             # It is unknown which of the remaining changes were made. Wait for the script if it is still running, probe,
             # and plan again: nothing is repeated blindly.
             self._probe(exclusive=True)
         else:
-            if not self._judge(transcript):
-                self._skip_after_failure(self._left)
+            if not self._record_wave_results(transcript):
+                self._progress.skip_after_failure(self._progress.open)
         if not self.finished:
             self._plan()
 
     def skip(self, reason: str, steps: Sequence[Step] = ()) -> None:
-        """Skip the remaining steps because of `reason`.
+        """Record the remaining steps as skipped because of `reason`.
 
         If `steps` is given, `reason` concerns only these; the other steps report it as that of another step. A step
         whose script was cut off by a lost connection is not skipped: it is changed if the host shows that, or failed.
         """
-        for run in self._left:
-            concerned = not steps or run.step.label in {step.label for step in steps}
-            why = reason if concerned else f"another step of this host: {reason}"
-            if run.attempted is None:
-                self._finish(run, Status.SKIPPED, why)
-            elif run in self._wave and run.pending is None:
-                self._accept(run)
-            else:
-                summary = (
-                    f"{run.attempted.summary}: interrupted, and may be partly made; the second try was skipped: {why}"
-                )
-                self._finish(run, Status.FAILED, summary, run.attempted.diff)
+        self._progress.skip_open(reason, self._next_wave.runs, steps)
 
-    # the script
+    # the released names
+    is_in_turn = has_begun_daemon_change
+    read_note = read_state_file
+    guarded = call_and_record_errors
+    look = probe_and_plan
+    act = apply_wave
+
+    # reading the host
+
+    def _update_steps(self, steps: Sequence[Step] | None) -> None:
+        """Take over a newer description of the steps, if there is one. Until work has begun, restart the clock."""
+        has_begun = bool(self.results) or self._progress.has_sent_change
+        if has_begun:
+            newer = {step.label: step for step in steps or ()}
+            for run in self._progress.open:
+                run.step = newer.get(run.step.label, run.step)
+        elif steps is None:
+            self._progress.restart_clock()
+        else:
+            self.steps = steps
+            self._progress.start_over(steps)
+            self._next_wave = Wave()
 
     @property
-    def _deadline(self) -> float:
-        return time.monotonic() + self.seconds
+    def _needs_state_file(self) -> bool:
+        """Whether the next probe reads the host's state file: in an apply until the first change, otherwise once."""
+        if self.undo is None or self._progress.has_sent_change:
+            return False
+        return self.mode is Mode.APPLY or (self.undo.announces and not self.undo.has_read(self.host))
 
-    @property
-    def _left(self) -> list[StepRun]:
-        return [run for run in self._runs if run.result is None]
+    def _begin_reading(self, runs: Sequence[StepRun]) -> PendingFacts:
+        """Return the facts to fetch for these steps, in a new reading of the host or in the given `reading`.
 
-    def _pieces(self) -> list[Piece]:
-        """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
-        left, scripts = self._left, iter(self._scripts())
-        pieces = self.undo.unsaved(self.host) if self.undo else []
-        for position, run in enumerate(left):
-            if self._changes(run):
-                pieces += run.pieces(next(scripts), self.deliveries)
-            if position == 0 or self._changes(run):  # the steps up to the next change share one reading
-                fetching = self._fetching(
-                    [run, *takewhile(lambda later: not self._changes(later), left[position + 1 :])]
-                )
-                pieces += fetching.pieces
-            run.fetching = fetching
-            pieces.append(run.probe)
-        self.deliveries.clear()
-        return pieces
-
-    def _scripts(self) -> list[str]:
-        """Return the scripts of the wave's changes, in order."""
-        wave = [(run.step, run.pending, run.facts) for run in self._left if run in self._wave and run.pending]
-        if self.undo is None:
-            return [step.script(change) for step, change, _ in wave]
-        readers = [(daemon, self._left[0].facts) for daemon in self.readers]
-        readers += [(daemon, run.facts) for run in self._left if (daemon := as_daemon(run.step))]
-        return self.undo.begin_changes(self.host, self.record, wave, self.was_well, readers)
-
-    def _changes(self, run: StepRun) -> bool:
-        return run in self._wave and run.pending is not None
-
-    def _fetching(self, runs: Sequence[StepRun]) -> PendingFacts:
-        """Begin a new reading of the host, with the facts of these steps."""
+        Before the first change they include the platform and the state file, if those are needed.
+        """
         needed = [fact for run in runs for fact in run.step.needed_facts]
-        if self.support is not None and not any(run.attempted for run in self._runs):
+        if self.support is not None and not self._progress.has_sent_change:
             needed.append(Platform())
-        if self._needs_note:
+        if self._needs_state_file:
             needed.append(host_note.fact())
         if self.reading is None:
             host = host_facts(self.session, self.mode)
@@ -402,192 +369,143 @@ class HostRun:
         host.as_found = self.as_found
         return PendingFacts(host, needed, runs[0].index if runs else 0)
 
-    def _send(self, pieces: Sequence[Piece]) -> Transcript:
-        """Execute the pieces of a wave, and record its scripts with what they print. Raises what `execute` raises."""
-        sent = [script for run in self._wave for script in run.sending(self.host, pieces)]
-        try:
-            transcript = self._execute(pieces, exclusive=True)
-        except (ShellBroken, ConnectionLost, DeadlinePassed) as broken:
-            _end_all(sent, broken.transcript)
-            raise
-        except RunbookError as error:  # of the login, or of the host's lock
-            for _, execution in sent:
-                execution.end_unrun(error.message)
-            raise
-        _end_all(sent, transcript)
-        return transcript
-
-    def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
-        ended = 0
-
-        def progress(word: str, key: str) -> None:
-            nonlocal ended
-            ended += word == "end"
-            kind, _, index = key.partition("-")
-            if word == "begin" and kind == "change":
-                label = self.steps[int(index)].label
-                emit_progress(label, host=self.host, done=ended, total=len(pieces))
-
-        backup = f"RUNBOOK_BACKUP={quote(state_path('backup', self.record))}\n"
-        return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)
-
     def _probe(self, exclusive: bool = False) -> HostFacts:
-        """Probe the remaining steps, and return the reading. If the connection breaks, reconnect and probe again."""
-        fetching = self._fetching(self._left)
-        pieces = fetching.pieces + [probe for run in self._left if (probe := run.probe).text != NO_PROBE]
+        """Read the host for the open steps, store that reading in each of them, and return it.
+
+        `exclusive` waits for a change that is still running. Raises the errors of a connection.
+        """
+        runs = self._progress.open
+        fetching = self._begin_reading(runs)
+        probes = (run.probe for run in runs)
+        pieces = fetching.pieces + [probe for probe in probes if probe.text != NO_PROBE]
         frames: dict[str, Frame] = {}
-        if pieces or exclusive or not self._left:  # without any step, the execution still shows that the host answers
-            frames = self._execute_again_if_lost(pieces, exclusive).frames
+        if pieces or exclusive or not runs:  # without any step, the execution still shows that the host answers
+            frames = self._runner.send_probes(pieces, exclusive).frames
         host = fetching.take(frames)
-        for run in self._left:
+        for run in runs:
             run.read(frames.get(f"probe-{run.index}", Frame()), host)
         return host
 
-    def _execute_again_if_lost(self, pieces: Sequence[Piece], exclusive: bool) -> Transcript:
-        while True:
+    # planning
+
+    def _end_if_unsupported(self) -> bool:
+        """If the runbook cannot change the daemons of this host, set `unsupported` and end the run.
+
+        In mode `verify`, skip the steps and return True. In the other modes, raise StepFailed.
+        """
+        if self.support is None or self.finished:
+            return False
+        support = self.support(self._progress.open[0].facts)
+        if support.level >= SupportLevel.CHANGE:
+            return False
+        self.unsupported = support.cause
+        if self.mode is not Mode.VERIFY:
+            raise StepFailed(unchangeable(support), leave_out(self.host, support))
+        self.skip(f"not evaluated: {support.cause}")
+        return True
+
+    def _add_guards(self) -> bool:
+        """Replace each open step by what `with_guards` returns for it. Return whether any is another one now.
+
+        Guards have probes too, so the host must then be read again. A step fails if a fact for this is unknown.
+        """
+        if self.with_guards is None:
+            return False
+        replaced = False
+        for run in self._progress.open:
             try:
-                return self._execute(pieces, exclusive)
-            except (ConnectionLost, DeadlinePassed) as broken:
-                self._reconnect_after(broken)
-
-    def _reconnect_after(self, broken: ConnectionLost | DeadlinePassed) -> None:
-        """Return if the call may reconnect; otherwise raise `broken`, with the label of the step that was running."""
-        self._reconnects += 1
-        if self._reconnects <= MAX_RECONNECTS and isinstance(broken, ConnectionLost):
-            return
-        for key, frame in broken.transcript.frames.items():
-            if frame.status is None and key != host_note.KEY:
-                label = self.steps[int(key.partition("-")[2])].label
-                broken.message = f"{broken.message}; it was running '{label}'"
-        raise broken
-
-    # plans and results
+                step = self.with_guards(run.step, run.facts)
+            except FactUnknown as error:  # the step may concern a daemon, so it must not run without guards
+                self._progress.record_error(Status.FAILED, error, run)
+                break
+            replaced |= step is not run.step
+            run.step = step
+        return replaced
 
     def _plan(self) -> None:
-        """Plan the remaining steps; in apply mode up to the first one whose state a pending change may alter."""
-        self._wave = []
-        self.ahead = []
-        touched: dict[str, Step] = {}  # each path that is going to change, with the first step that changes it
-        for run in self._left:
-            altered_by = _altered_by(run.step, touched)
-            if altered_by is not None and self.mode is Mode.APPLY:
-                self._plan_later_gates(frozenset(touched))
-                break
-            error = None
-            try:
-                # In verify mode nothing is going to change.
-                pending = NOTHING if self.mode is Mode.VERIFY else frozenset(touched)
-                run.change = run.plan(pending | self._outdated(run))
-            except StepFailed as failure:
-                if altered_by is None:
-                    self._refuse(run, failure, frozenset(touched))
-                    break
-                run.change = None
-                error = failure  # the earlier change may remove its cause
-            if run.pending:
-                self._note_change(run.step, run.pending, touched)
-            if self.mode is Mode.APPLY:
-                self._wave.append(run)
-            else:
-                self._predict(run, altered_by, error)
-        if self.mode is Mode.APPLY and not self.changes:
-            for run in self._wave:
-                self._accept(run)
+        """Plan the open steps from their last reading: set the next wave of an apply, or record all predictions."""
+        if self.mode is Mode.APPLY:
+            self._next_wave = plan_wave(self._progress, self._find_unloaded_restored_files)
+            return
+        predictor = Predictor(self._progress, self.installing, self.condition, self.session.login.relay)
+        try:
+            predictor.predict_all(self._find_unloaded_restored_files)
+        finally:
+            self.installing = predictor.installing
 
-    def _outdated(self, run: StepRun) -> frozenset[str]:
-        """Return the files that a rollback has put back under a daemon, if it has not restarted that daemon."""
+    def _find_unloaded_restored_files(self, run: StepRun) -> frozenset[str]:
+        """Return the files that a rollback restored while the step's daemon kept running with the failed version."""
         daemon = as_daemon(run.step)
-        restart = self.undo[self.host].restart_by(run.step.label) if self.undo and daemon else None
-        if daemon is None or restart is None or not restart.loaded or run.error:
+        if daemon is None or self.undo is None:
+            return NOTHING
+        restart = self.undo[self.host].restart_by(run.step.label)
+        if restart is None or not restart.loaded or run.error:
             return NOTHING
         return frozenset(restart.loaded.get(daemon.read_daemon(run.facts).instance, ()))
 
-    def _plan_later_gates(self, touched: frozenset[str]) -> None:
-        """Find the changes after the wave whose gates must be approved before it."""
-        for later in self._left[len(self._wave) :]:
-            if change := later.plan_ahead(touched):
-                self.ahead.append((later.step, change))
+    # applying a wave
 
-    def _note_change(self, step: Step, change: Change, touched: dict[str, Step]) -> None:
-        """Record what a step has chosen, and add its paths to `touched`."""
-        if change.chosen:
-            record_choice(of_step(self.host, step.label), change.chosen)
-        for path in step.touches:
-            touched.setdefault(path, step)
+    def _prepare_wave(self) -> list[Piece]:
+        """Return the script of the next wave in pieces; the first updates the host's state file, if that is needed.
 
-    def _refuse(self, run: StepRun, error: StepFailed, pending: frozenset[str]) -> None:
-        """Fail a step that cannot be planned. The steps before it still run, unless a later one `withholds` a path."""
-        is_withheld = any(pending & later.step.withholds for later in self._left if later.index >= run.index)
-        self._end(Status.FAILED, error, run)
-        if is_withheld and self.mode is Mode.APPLY:
-            self.skip(f"not changed, because '{run.step.label}' is refused")
-            self._wave = []
+        From now on the changes count as attempted, and `undo` has them. `deliveries` is emptied.
+        """
+        scripts = self._begin_changes()
+        pieces = self.undo.unsaved(self.host) if self.undo else []
+        pieces += self._next_wave.prepare_pieces(self._progress.open, scripts, self.deliveries, self._begin_reading)
+        self.deliveries.clear()
+        return pieces
 
-    def _predict(self, run: StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
-        """Set the result of a step in plan or verify mode."""
-        summary, diff = (run.change.summary, run.change.diff) if run.change else ("", "")
-        awaited = self._awaited_step(run, altered_by)
-        if awaited and (error or self.mode is Mode.PLAN):
-            summary = unknown_until(awaited, error.message if error else summary)
-        if run.change and run.change.uploads and self.session.login.relay:
-            run.notes.append(NOTICE)
-        if self.mode is Mode.PLAN and run.pending:
-            earlier = [(other.step, other.pending) for other in self._runs[: run.index] if other.pending]
-            run.notes.append(limit_of_rollback(run.step, run.pending, run.facts, earlier))
-        status = Status.WOULD_CHANGE if summary else Status.OK
-        if run.change is not None and run.change.kept:
-            status, _, _ = run.accepted
-        if run.pending:
-            run.notes.append(self.condition)
-        is_open = bool(awaited or self.condition) or (run.change is not None and run.change.uncertain)
-        uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
-        self._finish(run, status, summary, diff, uncertain=uncertain)
+    def _begin_changes(self) -> list[str]:
+        """Return the script of each change of the next wave. If there is an `undo`, enter the changes in it."""
+        changes = [(run.step, change, run.facts) for run, change in self._next_wave.changes]
+        if self.undo is None:
+            return [step.script(change) for step, change, _ in changes]
+        runs = self._progress.open
+        readers = [(daemon, runs[0].facts) for daemon in self.readers]
+        for run in runs:
+            if daemon := as_daemon(run.step):
+                readers.append((daemon, run.facts))
+        return self.undo.begin_changes(self.host, self.record, changes, self.was_well, readers)
 
-    def _awaited_step(self, run: StepRun, altered_by: Step | None) -> str:
-        """Return the label of a step whose change may outdate this prediction, if any. Keeps `installing` current."""
-        awaited = altered_by.label if altered_by is not None else ""
-        if self.mode is not Mode.PLAN or not run.pending:
-            return awaited
-        if not awaited and any(path.startswith("/") for path in run.step.touches):
-            awaited = self.installing
-        if ANYTHING in run.step.touches and not self.installing:
-            self.installing = run.step.label
-        return awaited
+    def _record_wave_results(self, transcript: Transcript) -> bool:
+        """Set each step's result from the script's output, which may be incomplete. Return False if a step failed.
 
-    def _judge(self, transcript: Transcript) -> bool:
-        """Set the results of the wave, and the states of the steps after it, as far as the transcript goes.
+        The steps after the wave get their new reading, and stay open.
 
         A script ends at a change that fails, but not at one that its probe does not confirm: only `plan` can tell that.
         So the changes after an unconfirmed one get their own results, and the other steps are skipped.
-        Returns False if a step failed.
         """
-        frames = transcript.frames
+        progress, frames = self._progress, transcript.frames
         confirmed = True
-        if not self._note_was_written(frames):
+        if not self._record_state_file_write(frames):
             return False
         if any(frame.status for key, frame in frames.items() if key.startswith("change-")):
             # A further fact would show the damage, and blame it on the steps that had nothing to do before it.
-            for run in takewhile(lambda run: run.attempted is None, self._left):
-                self._accept(run)
-        for run in self._left:
+            for run in takewhile(lambda run: run.attempted is None, progress.open):
+                progress.record_success(run)
+        for run in progress.open:
             if failure := run.failure(frames):
-                self._end(Status.FAILED, failure, run)
+                progress.record_error(Status.FAILED, failure, run)
                 return False
             probe = frames.get(f"probe-{run.index}")
             if probe is None or probe.status is None:
-                for unseen in self._left:
+                for unseen in progress.open:
                     unseen.cut_off = unseen.attempted is not None
                 break
             assert run.fetching is not None
             run.read(probe, run.fetching.take(frames))
-            if run in self._wave and (confirmed or run.attempted):
-                confirmed &= self._settle(run)
+            if run in self._next_wave.runs and (confirmed or run.attempted):
+                confirmed &= self._confirm_step(run)
             elif not confirmed:
-                self._skip_after_failure([run])
+                progress.skip_after_failure([run])
         return confirmed
 
-    def _note_was_written(self, frames: Mapping[str, Frame]) -> bool:
-        """Take the result of the piece that comes before the changes. If that has failed, none was made."""
+    def _record_state_file_write(self, frames: Mapping[str, Frame]) -> bool:
+        """Tell `undo` if the wave's first piece has saved the state file. Return False only if that piece failed.
+
+        No change was made then: the first open step fails, and the others are skipped.
+        """
         frame = frames.get(host_note.KEY)
         if self.undo is None or frame is None or frame.status is None:
             return True
@@ -595,57 +513,14 @@ class HostRun:
             self.undo.mark_saved(self.host)
             return True
         message = f"not changed, because {host_note.fact().path} cannot be written: {mask(frame.err.strip())}"
-        self._end(Status.FAILED, StepFailed(message, "check the space and the mount of that directory"))
+        error = StepFailed(message, "check the space and the mount of that directory")
+        self._progress.record_error(Status.FAILED, error)
         return False
 
-    def _settle(self, run: StepRun) -> bool:
-        """Set the result of a step from its last probe. Return False if the step failed."""
+    def _confirm_step(self, run: StepRun) -> bool:
+        """Plan a step again after the wave, and record its result. It fails, with False, if a difference remains."""
         if objection := run.objection():
-            self._finish(run, Status.FAILED, objection)
+            self._progress.record(run, Status.FAILED, objection)
             return False
-        self._accept(run)
+        self._progress.record_success(run)
         return True
-
-    def _accept(self, run: StepRun) -> None:
-        self._finish(run, *run.accepted)
-
-    def _finish(self, run: StepRun, status: Status, summary: str, diff: str = "", *, uncertain: bool = False) -> None:
-        seconds = time.monotonic() - self._began
-        run.finish(
-            StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain), self.mode
-        )
-
-    def _end(self, status: Status, error: RunbookError, at: StepRun | None = None) -> None:
-        """Make `error` the result of the step `at`, or of the first step without a result.
-
-        The steps after it are skipped, or also `unreachable` if that is the status.
-        """
-        first, *others = (run for run in self._left if at is None or run.index >= at.index)
-        self._finish(first, status, *first.given_up(error.message, error.hint))
-        if status is Status.UNREACHABLE:
-            for run in others:
-                self._finish(run, status, *run.given_up(error.message))
-        else:
-            self._skip_after_failure(others)
-
-    def _skip_after_failure(self, runs: Sequence[StepRun]) -> None:
-        """Skip steps because an earlier one failed. One that may have run fails too."""
-        for run in runs:
-            status = Status.FAILED if run.cut_off else Status.SKIPPED
-            self._finish(run, status, *run.given_up("an earlier step failed"))
-
-
-def _end_all(sent: Sequence[tuple[Piece, recording.NewExecution]], transcript: Transcript) -> None:
-    """Record what became of the pieces of one execution, as far as its transcript tells."""
-    for piece, execution in sent:
-        if frame := transcript.frames.get(piece.key):
-            execution.end(frame.status, frame.printed)
-        elif transcript.done:
-            execution.end_unrun()
-
-
-def _altered_by(step: Step, pending: dict[str, Step]) -> Step | None:
-    """Return the pending step whose change may alter the current state of `step`, if there is one."""
-    if ANYTHING in pending:
-        return pending[ANYTHING]
-    return next((pending[path] for path in step.reads if path in pending), None)

@@ -83,7 +83,7 @@ class Waves:
         """
         selected = [run for run in runs if self.targets.include(run.host)]
         while left := [run for run in runs if not run.finished]:
-            self.interruption.is_deferred = any(run.is_in_turn for run in runs)
+            self.interruption.is_deferred = any(run.has_begun_daemon_change for run in runs)
             left = [run for run in left if not self._is_interrupted(run)]
             is_gated = self._has_gates(left)
             self.ask(left)
@@ -152,9 +152,9 @@ class Waves:
         self._looks[run.host] = 0
         is_restart = run.restarts_daemon
         if self._limited:
-            run.guarded(partial(self._limited.act, run))
+            run.call_and_record_errors(partial(self._limited.act, run))
         else:
-            run.guarded(run.act)
+            run.call_and_record_errors(run.apply_wave)
         if is_restart and not run.failed:
             self._has_restarted = True
         if run.has_broken_daemon:
@@ -162,7 +162,7 @@ class Waves:
 
     def _is_interrupted(self, run: HostRun) -> bool:
         """Skip a host after Ctrl-C, unless it is in the middle of its turn. Return whether it was skipped."""
-        if run.is_in_turn or not self.interruption.is_requested:
+        if run.has_begun_daemon_change or not self.interruption.is_requested:
             return False
         run.skip("not changed, because the run was interrupted")
         return True
@@ -174,7 +174,7 @@ class Waves:
         and the host has no results, it comes back with the next round.
         """
         self._looks[run.host] += 1
-        run.guarded(partial(self._look_again, run))
+        run.call_and_record_errors(partial(self._look_again, run))
         if run.finished or any(self._unapproved(run)):
             return False
         if run.preconditions and not alone:
@@ -195,7 +195,7 @@ class Waves:
             raise unsteady(run.host)
         run.upload()
         if not run.finished:
-            run.look(self.steps(run.host))
+            run.probe_and_plan(self.steps(run.host))
 
     def _stop(self, selected: Sequence[HostRun]) -> str | None:
         """Return why no further change may be started; None if it may."""

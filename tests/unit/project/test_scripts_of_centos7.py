@@ -64,7 +64,7 @@ def test_only_the_core_creates_pieces() -> None:
         "_released.queries.probe_pieces",
         "remote.engine.fetching._piece",
         "remote.engine.host_note.writing",
-        "remote.engine.run.HostRun.run_script",
+        "remote.engine.script_runner.ScriptRunner.send_script",
         "remote.engine.step_run.StepRun.pieces",
         "remote.engine.step_run.StepRun.probe",
         "remote.hosts.Hosts.run.run_on",

@@ -20,7 +20,7 @@ from runbook.facts.paths import LARGEST
 from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine import run as engine
+from runbook.remote.engine import script_runner
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.step import Step
@@ -347,7 +347,7 @@ def test_waiting_at_a_gate_does_not_use_up_the_deadline(fleet: Fleet, monkeypatc
         return "a person"
 
     clock = SimpleNamespace(monotonic=lambda: time.monotonic() + waited)
-    for module in (engine, session):
+    for module in (script_runner, session):
         monkeypatch.setattr(module, "time", clock)
     with fleet.hosts() as hosts:
         monkeypatch.setattr(type(hosts.approval), "ask", approve)
@@ -415,7 +415,7 @@ def test_a_connection_that_breaks_repeatedly_ends_the_host(fleet: Fleet) -> None
 def test_completed_steps_are_reported_after_the_last_lost_connection(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(engine, "MAX_RECONNECTS", 0)
+    monkeypatch.setattr(script_runner, "MAX_RECONNECTS", 0)
     fleet["node1"].faults = Faults(drop_at=b"begin change-1", times=1)
     with fleet.hosts() as hosts:
         _, result = failure(lambda: hosts.only("node1").apply([once("a"), once("b"), once("c")]))
