@@ -73,13 +73,13 @@ def _closed_port(patch: pytest.MonkeyPatch) -> None:
 
 
 def _approval_by_host(patch: pytest.MonkeyPatch) -> None:
-    unapproved = waves.Waves._unapproved
+    unapproved = waves.Waves._find_unapproved
 
     def by_host(self: waves.Waves, run: HostRun) -> Iterator[object]:
         approved = {(item.gate, item.host) for item in self._approved}
         return (item for item in unapproved(self, run) if (item.gate, run.host) not in approved)
 
-    patch.setattr(waves.Waves, "_unapproved", by_host)
+    patch.setattr(waves.Waves, "_find_unapproved", by_host)
 
 
 def _silent_member(patch: pytest.MonkeyPatch) -> None:

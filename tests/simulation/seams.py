@@ -288,7 +288,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(SshSession, "execute", _execute)
         patch.setattr(ScriptRunner, "_execute", _telling_the_steps(ScriptRunner._execute))
         patch.setattr(fetching, "script_of", _script_of)
-        patch.setattr(fetching, "_fetched", lambda frame: frame)
+        patch.setattr(fetching, "_convert_frame", lambda frame: frame)
         patch.setattr(FactBatch, "answers", lambda batch, frame: frame.answers)
         patch.setattr(socket, "socket", _no_socket)
         patch.setattr(socket, "create_connection", _Connection)

@@ -1,4 +1,9 @@
-"""Run the scripts of facts on a host: in an execution of their own, or together with other scripts."""
+"""Run the scripts of facts on a host: in an SSH execution of their own, or in one of the caller (`PendingFacts`).
+
+A *fact* is something that a read-only script finds out about a host, such as the text of a file. A *batch* has the
+facts of one kind that one run of that script answers. A *reading* (`HostFacts`) holds the answers for one host, and
+fetches a missing one when it is asked. A *piece* is a part of an execution's script, and a *frame* is its output.
+"""
 
 from __future__ import annotations
 
@@ -24,13 +29,16 @@ MAX_RECONNECTS = 2
 
 
 def host_facts(session: SshSession, mode: Mode) -> HostFacts:
-    """Begin a reading of a host. Its facts may come from the cache; in mode `apply` only inside `cache.consulted`."""
-    kept = None
+    """Return a new reading of a host, which fetches facts over `session` when they are asked for.
+
+    Its facts may come from the cache; in mode `apply` only inside `cache.consulted`.
+    """
+    cached = None
     if cache.is_open:
         login = session.login
         reader = (session.name, login.address, login.port, login.user, login.become)
-        kept = cache.of(reader, for_apply=mode is Mode.APPLY)
-    return HostFacts(partial(fetch, session), session.name, kept)
+        cached = cache.of(reader, for_apply=mode is Mode.APPLY)
+    return HostFacts(partial(fetch, session), session.name, cached)
 
 
 def script_of(batch: FactBatch) -> str:
@@ -39,7 +47,8 @@ def script_of(batch: FactBatch) -> str:
     return f"exec timeout -k 2 {batch.seconds:g} sh -c {quote(batch.kind.script)} sh {arguments}\n"
 
 
-def _piece(key: str, batch: FactBatch) -> Piece:
+def _build_piece(key: str, batch: FactBatch) -> Piece:
+    """Return the piece that runs the script of a batch. Its subject names the fact and up to two paths."""
     paths = [argument for argument in batch.arguments if argument.startswith("/")]
     subject = f"read {batch.kind.__name__} {first(paths, 2)}".rstrip()
     return Piece(key, script_of(batch), short=True, subject=subject)
@@ -48,28 +57,35 @@ def _piece(key: str, batch: FactBatch) -> Piece:
 def fetch(
     session: SshSession, batches: Sequence[FactBatch], reconnects: int = MAX_RECONNECTS
 ) -> dict[FactBatch, Fetched | Unknown]:
-    """Run the scripts of batches in one execution. Raises nothing: without a result, the answer is `Unknown`."""
-    pieces = [_piece(str(number), batch) for number, batch in enumerate(batches)]
+    """Run the scripts of batches in one execution, and return the output of each.
+
+    After a lost connection, all run again, up to `reconnects` times. Raises nothing: a missing result is `Unknown`.
+    """
+    pieces = [_build_piece(str(number), batch) for number, batch in enumerate(batches)]
     try:
-        if patience := next((batch.patience for batch in batches), None):
-            session.connect(patience=patience)
+        if batches and batches[0].patience:  # a timeout of its own for the login
+            session.connect(patience=batches[0].patience)
         deadline = time.monotonic() + GRACE + sum(batch.seconds for batch in batches)
         frames = session.execute(pieces, deadline).frames
     except RunbookError as error:
         if isinstance(error, ConnectionLost) and reconnects:
             return fetch(session, batches, reconnects - 1)
         if isinstance(error, DeadlinePassed) and error.transcript.frames:
-            return _around_the_hung_one(session, batches, list(error.transcript.frames.values()))
+            return _fetch_after_hung_script(session, batches, list(error.transcript.frames.values()))
         return dict.fromkeys(batches, Unknown(error.message, error))
-    return {batch: _fetched(frames[piece.key]) for batch, piece in zip(batches, pieces, strict=True)}
+    return {batch: _convert_frame(frames[piece.key]) for batch, piece in zip(batches, pieces, strict=True)}
 
 
-def _around_the_hung_one(
+def _fetch_after_hung_script(
     session: SshSession, batches: Sequence[FactBatch], frames: Sequence[Frame]
 ) -> dict[FactBatch, Fetched | Unknown]:
-    """Continue after a script that no signal could end, such as one that reads from a dead NFS server."""
+    """Return the results of all batches after an execution has timed out in the last of these `frames`.
+
+    No signal could end that script, perhaps because it reads from a dead NFS server. The earlier batches keep their
+    output, the hung one is unknown, and the later ones are fetched now. If the host is silent, these are unknown too.
+    """
     ended = takewhile(lambda frame: frame.status is not None, frames[:-1])
-    results: dict[FactBatch, Fetched | Unknown] = dict(zip(batches, map(_fetched, ended), strict=False))
+    results: dict[FactBatch, Fetched | Unknown] = dict(zip(batches, map(_convert_frame, ended), strict=False))
     hung, *later = batches[len(results) :]
     try:
         session.execute([], time.monotonic() + GRACE)
@@ -81,13 +97,17 @@ def _around_the_hung_one(
     return results
 
 
-def _fetched(frame: Frame) -> Fetched:
+def _convert_frame(frame: Frame) -> Fetched:
+    """Return the exit status and output of a script that has ended, in the form that facts parse."""
     assert frame.status is not None
     return Fetched(frame.status, frame.out, frame.err)
 
 
 class PendingFacts:
-    """Facts whose scripts run in an execution of the caller. Their keys end with a dash and `suffix`."""
+    """Those of the `facts` that the reading `host` lacks. The caller runs `pieces`, and passes the output to `take`.
+
+    The keys of the pieces end with a dash and `suffix`.
+    """
 
     def __init__(self, host: HostFacts, facts: Iterable[AnyFact], suffix: object) -> None:
         self._host = host
@@ -96,10 +116,13 @@ class PendingFacts:
     @property
     def pieces(self) -> list[Piece]:
         """The scripts to run."""
-        return [_piece(key, batch) for key, batch in self._batches.items()]
+        return [_build_piece(key, batch) for key, batch in self._batches.items()]
 
     def take(self, frames: Mapping[str, Frame]) -> HostFacts:
-        """Return the reading with the answers in the frames of these scripts, all of which have ended."""
+        """Add the output of the `pieces`, which must all have ended, to the reading, and return that.
+
+        Nothing is pending afterwards, so a second call only returns the reading.
+        """
         batches, self._batches = self._batches, {}
-        self._host.take({batch: _fetched(frames[key]) for key, batch in batches.items()})
+        self._host.take({batch: _convert_frame(frames[key]) for key, batch in batches.items()})
         return self._host

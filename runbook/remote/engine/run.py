@@ -485,7 +485,7 @@ class HostRun:
             for run in takewhile(lambda run: run.attempted is None, progress.open):
                 progress.record_success(run)
         for run in progress.open:
-            if failure := run.failure(frames):
+            if failure := run.take_failure(frames):
                 progress.record_error(Status.FAILED, failure, run)
                 return False
             probe = frames.get(f"probe-{run.index}")
@@ -519,7 +519,7 @@ class HostRun:
 
     def _confirm_step(self, run: StepRun) -> bool:
         """Plan a step again after the wave, and record its result. It fails, with False, if a difference remains."""
-        if objection := run.objection():
+        if objection := run.replan_to_confirm():
             self._progress.record(run, Status.FAILED, objection)
             return False
         self._progress.record_success(run)

@@ -55,7 +55,7 @@ class ScriptRunner:
 
         Raises ShellBroken, ConnectionLost and DeadlinePassed with the transcript so far, and the errors of a login.
         """
-        sent = [script for run in runs for script in run.sending(self.session.name, pieces)]
+        sent = [script for run in runs for script in run.record_sending(self.session.name, pieces)]
         try:
             transcript = self._execute(pieces, exclusive=True)
         except (ShellBroken, ConnectionLost, DeadlinePassed) as broken:

@@ -1,4 +1,9 @@
-"""One step on one host, from its probe to its result. `run.py` takes the steps of a host through that together."""
+"""`StepRun`: one step on one host, from its probe to its result. `run.py` drives all steps of a host together.
+
+A *probe* is a read-only script that prints what no fact shows. A *piece* is a part of the script of one SSH execution,
+and a *frame* is its output with its exit status; both have the same key, such as `change-2`. The *record* is the
+directory with the journal of a rollout.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +69,7 @@ class StepRun:
 
     @property
     def probe(self) -> Piece:
-        """The step's probe."""
+        """The piece that runs the step's probe."""
         text = question(self.step.probe())
         subject = "" if text == NO_PROBE else f"probe {self.step.label}"
         return Piece(f"probe-{self.index}", text, short=True, subject=subject)
@@ -103,8 +108,11 @@ class StepRun:
         """The keys of the pieces that put its uploads in place, and that make its change."""
         return f"place-{self.index}", f"change-{self.index}"
 
-    def pieces(self, script: str, deliveries: Mapping[Upload, Delivery]) -> list[Piece]:
-        """Return the pieces that make the pending change with its `script`. It counts as attempted from now on."""
+    def begin_change(self, script: str, deliveries: Mapping[Upload, Delivery]) -> list[Piece]:
+        """Mark the pending change as `attempted`, and return the pieces that place its uploads and run its `script`.
+
+        Nothing is sent. `deliveries` tells where each upload is on the host; their notes are added to `notes`.
+        """
         self.attempted = change = self.pending
         assert change is not None
         place, make = self.keys
@@ -112,27 +120,31 @@ class StepRun:
         for upload in change.uploads:
             delivery = deliveries[upload]
             assert delivery.path is not None
-            self.notes += filter(None, [delivery.note])
+            if delivery.note:
+                self.notes.append(delivery.note)
             pieces.append(Piece(place, placing(upload, delivery.path), must_succeed=True))
         return [*pieces, Piece(make, script, must_succeed=True, subject=f"change {self.step.label}")]
 
-    def sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, recording.NewExecution]]:
-        """Record those of the pieces that make its change, before they are sent."""
+    def record_sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, recording.NewExecution]]:
+        """Write this step's own `pieces` to the record, before they are sent, and add them to `executions`.
+
+        Return each with its entry in the record, which the caller completes with the outcome.
+        """
         own = [piece for piece in pieces if piece.key in self.keys]
         sent = [(piece, recording.sending(host, self.step.label, piece.text)) for piece in own]
         self.executions += [execution for _, execution in sent]
         return sent
 
-    def _foresee_script(self, host: str, change: Change) -> None:
-        """Record the script that an apply would send, if it can be made already."""
+    def _record_planned_script(self, host: str, change: Change) -> None:
+        """Record the script that an apply would send, and add it to `executions`. Do nothing if building it fails."""
         try:
             script = self.step.script(change)
         except Exception:  # noqa: BLE001 (a user's step need not expect this call in a plan)
             return
         self.executions.append(recording.planning(host, self.step.label, script))
 
-    def failure(self, frames: Mapping[str, Frame]) -> StepFailed | None:
-        """Return the error of an upload or a script that has exited with one, and keep what it printed."""
+    def take_failure(self, frames: Mapping[str, Frame]) -> StepFailed | None:
+        """If this step's upload or script has failed, keep what it printed in `output`, and return the error."""
         failed = next((frames[key] for key in self.keys if key in frames and frames[key].status), None)
         if failed is None:
             return None
@@ -140,8 +152,8 @@ class StepRun:
         self.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
         return StepFailed(f"{self.change.summary}: {self.output}")
 
-    def objection(self) -> str:
-        """Plan again from the last probe. Return why that does not confirm the desired state; empty if it does."""
+    def replan_to_confirm(self) -> str:
+        """Plan again from the last probe, and store that in `change`. Return why the step is not done; empty if it is."""
         try:
             self.change = self.plan()
         except RunbookError as error:  # its plan may have asked for a further fact
@@ -162,19 +174,28 @@ class StepRun:
         return status, self.change.summary, self.change.diff
 
     def given_up(self, reason: str, hint: str | None = None) -> tuple[str, str]:
-        """Return the summary and diff of a step that did not succeed, with the change that it may have made."""
+        """Return the summary and diff for a step that did not succeed. They show a change that was `cut_off`."""
         if self.cut_off and self.attempted:
             return str(RunbookError(f"{reason}; the change may have been made", hint)), self.attempted.diff
         return str(RunbookError(reason, hint)), ""
 
     def finish(self, result: StepResult, mode: Mode) -> None:
-        """Complete the result with what only this step knows, and record it."""
+        """Add the step's notes, output and scripts to `result`, write it to the journal, and keep it in `self.result`.
+
+        A plan also gets the marks of the step's files, by which its apply notices an edit, and the planned script.
+        """
         result = replace(result, summary="; ".join(filter(None, [result.summary, *self.notes])))
         if mode is Mode.PLAN:
             result = replace(result, files=marks_of_step(self.step, self.reading, contents=self.pending is not None))
             result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
             if self.pending is not None and not result.uncertain:
-                self._foresee_script(result.host, self.pending)
+                self._record_planned_script(result.host, self.pending)
         if self.output and self.attempted:
             result = replace(result, output=self.output, attempted=self.attempted.diff)
         self.result = replace(result, executions=tuple(self.executions)).record()
+
+    # the released names
+    pieces = begin_change
+    sending = record_sending
+    failure = take_failure
+    objection = replan_to_confirm

@@ -56,7 +56,7 @@ class Wave:
         pieces = []
         for position, run in enumerate(open_runs):
             if run in script_of:
-                pieces += run.pieces(script_of[run], deliveries)
+                pieces += run.begin_change(script_of[run], deliveries)
             if position == 0 or run in script_of:  # the steps up to the next change share one reading
                 unchanged = takewhile(lambda later: later not in script_of, open_runs[position + 1 :])
                 fetching = begin_reading([run, *unchanged])

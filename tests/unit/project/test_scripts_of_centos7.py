@@ -62,10 +62,10 @@ def test_only_the_core_creates_pieces() -> None:
     """So a script belongs to a fact, to a step, to `Hosts.run`, or to those that `collected` lists."""
     assert calls("Piece") == {
         "_released.queries.probe_pieces",
-        "remote.engine.fetching._piece",
+        "remote.engine.fetching._build_piece",
         "remote.engine.host_note.writing",
         "remote.engine.script_runner.ScriptRunner.send_script",
-        "remote.engine.step_run.StepRun.pieces",
+        "remote.engine.step_run.StepRun.begin_change",
         "remote.engine.step_run.StepRun.probe",
         "remote.hosts.Hosts.run.run_on",
         "remote.ssh.full_disks._measure",

@@ -9,7 +9,7 @@ from runbook.errors import GateRefused
 from runbook.events import subscribe
 from runbook.records.expected_gates import is_outage
 from runbook.remote.engine.change import Change
-from runbook.remote.engine.waves import _gated, _request
+from runbook.remote.engine.waves import _build_request, _split_by_gate
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
@@ -34,8 +34,8 @@ def restart(*workloads: Workload) -> GateRequest:
     items = []
     for number, workload in enumerate(workloads, 1):
         change = Change("restart").with_gate("restart-docker", f"the restart ends {workload}")
-        items += _gated(f"node{number}", [(Service("docker"), change.listing(workload.listing))])
-    return _request("restart-docker", items)
+        items += _split_by_gate(f"node{number}", [(Service("docker"), change.listing(workload.listing))])
+    return _build_request("restart-docker", items)
 
 
 def expected(approval: Approval, request: GateRequest) -> dict:
