@@ -1,4 +1,13 @@
-"""Checks: named claims about the cluster with evidence, polled until they hold or a deadline passes."""
+"""Checks: named claims about the cluster with evidence, polled until they hold or a timeout passes.
+
+A *probe* is a function that evaluates a claim once, and returns a `CheckOutcome`. `check` polls it and records the
+result, `wait_for` only polls, and `require` checks the preconditions of a change.
+
+    check("a master leads", lambda: CheckOutcome(find_leader() is not None, "asked 3 masters"), deadline=30)
+
+A host is *silent* once it was found not to answer over SSH. `require_fresh_facts` empties the cache of facts, because
+a change or a wait must not rest on it. A section that has used the cache then begins again.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +16,7 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from runbook._util.concurrency import poll
 from runbook.errors import (
@@ -142,7 +151,7 @@ class CheckResult:
         from rich.text import Text
 
         mark = MARKS[self.verdict]
-        yield Text(f"{mark.symbol} {self.name}{self._suffix}", style=mark.tone.style)
+        yield Text(f"{mark.symbol} {self.name}{self._verdict_suffix}", style=mark.tone.style)
         yield Text(f"  {self.outcome.text} ({self.seconds:.1f} s)")
         if self.outcome.table is not None:
             yield Text(folded(self.outcome.table, options.max_width))
@@ -154,12 +163,12 @@ class CheckResult:
         hint = f"<br>hint: {html.escape(self.outcome.hint)}" if self.outcome.hint and not self.holds else ""
         return (
             f'<div class="runbook-check {LITERAL}"><p><b style="background:{mark.tone.tint}">{mark.symbol} {name}</b>'
-            f"{self._suffix}<br>"
+            f"{self._verdict_suffix}<br>"
             f"{html.escape(self.outcome.text)} <small>({self.seconds:.1f} s)</small>{hint}</p>{table}</div>"
         )
 
     @property
-    def _suffix(self) -> str:
+    def _verdict_suffix(self) -> str:
         return f" ({self.verdict_text})" if self.verdict is Verdict.NOT_EVALUATED else ""
 
 
@@ -172,7 +181,7 @@ def check(
     interval: float = 0.5,
     required: bool = False,
 ) -> CheckResult:
-    """Call `probe` until the claim that it evaluates holds, and return the result. `name` states the claim.
+    """Call `probe` until the claim that it evaluates holds; record and return the result. `name` states the claim.
 
     In apply mode `probe` is called every `interval` seconds for up to `deadline` seconds, in verify mode for a tenth of
     that time, and in plan mode once. A `final` outcome ends the polling. A RunbookError from `probe` counts as an
@@ -184,12 +193,12 @@ def check(
     Raises CheckFailed in apply mode if the claim does not hold in the end, unless it is `CheckOutcome.not_evaluated`.
     """
     started = time.monotonic()
-    patience = {Mode.APPLY: deadline, Mode.VERIFY: deadline / 10, Mode.PLAN: 0.0}[mode]
+    timeout = {Mode.APPLY: deadline, Mode.VERIFY: deadline / 10, Mode.PLAN: 0.0}[mode]
     if required and mode is Mode.PLAN:
-        patience = deadline
+        timeout = deadline
     if mode is not Mode.APPLY:  # an apply may be waiting for just that host
-        probe = partial(_end_at_silent_host, probe)
-    last = wait_for(name, probe, patience, interval)
+        probe = partial(_evaluate_final_if_silent, probe)
+    last = wait_for(name, probe, timeout, interval)
     blocks = (required or last.blocks) and last.allowed and not last.holds
     outcome = replace(
         last,
@@ -199,34 +208,46 @@ def check(
         blocks=blocks,
     )
     result = CheckResult(name, outcome, time.monotonic() - started)
-    emit(
-        event="check",
-        name=name,
-        holds=outcome.holds,
-        evaluated=outcome.evaluated,
-        **({"applies": False} if result.verdict_text == DOES_NOT_APPLY else {}),
-        **({"blocks": True} if blocks and mode is Mode.PLAN else {}),
-        **({"routine": True} if outcome.routine else {}),
-        evidence=outcome.text,
-        hint=outcome.hint,
-        seconds=round(result.seconds, 3),
-        table=None if outcome.table is None else text_rows(outcome.table),
-    )
+    _record_check(result, mode)
     if mode is Mode.APPLY and result.verdict is Verdict.FAILS:
         error = unmet(name, outcome, result.seconds)
         raise error.with_parts(error.message)
     return result
 
 
-def _end_at_silent_host(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
-    """Evaluate a claim. A failure that names a silent host is final."""
-    outcome = _outcome_of(probe)
+def _record_check(result: CheckResult, mode: Mode) -> None:
+    """Emit the event `check`, for the journal and the display. Its rare keys are left out unless they apply."""
+    outcome = result.outcome
+    rare: dict[str, Any] = {}
+    if result.verdict_text == DOES_NOT_APPLY:
+        rare["applies"] = False
+    if outcome.blocks and mode is Mode.PLAN:
+        rare["blocks"] = True
+    if outcome.routine:
+        rare["routine"] = True
+    emit(
+        event="check",
+        name=result.name,
+        holds=outcome.holds,
+        evaluated=outcome.evaluated,
+        **rare,
+        evidence=outcome.text,
+        hint=outcome.hint,
+        seconds=round(result.seconds, 3),
+        table=None if outcome.table is None else text_rows(outcome.table),
+    )
+
+
+def _evaluate_final_if_silent(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+    """Evaluate a claim once. If it fails and its text names a silent host, mark the outcome as final."""
+    outcome = _evaluate_catching(probe)
     if _blames_silent_host(outcome):
         return replace(outcome, final=True)
     return outcome
 
 
 def _blames_silent_host(outcome: CheckOutcome) -> bool:
+    """Return whether a claim has failed with a text that names a silent host."""
     return not outcome.holds and mentions_silent_host(outcome.text)
 
 
@@ -247,7 +268,7 @@ def require(preconditions: Iterable[Precondition]) -> bool:
 
     def evaluate(precondition: Precondition) -> CheckOutcome:
         nonlocal at_once
-        outcome = _outcome_of(precondition.probe)
+        outcome = _evaluate_catching(precondition.probe)
         at_once &= outcome.holds
         return replace(outcome, allowed=True)
 
@@ -257,8 +278,11 @@ def require(preconditions: Iterable[Precondition]) -> bool:
 
 
 def unless_host_died(sessions: Iterable[SshSession], probe: Callable[[], CheckOutcome]) -> CheckOutcome:
-    """Evaluate a claim. If it fails while the host of one of the `sessions` has fallen silent, the outcome is final."""
-    outcome = _outcome_of(probe)
+    """Evaluate a claim once. If it fails while a host of the `sessions` has fallen silent, the text says so.
+
+    That outcome is final, so that nobody waits for it.
+    """
+    outcome = _evaluate_catching(probe)
     if outcome.holds or outcome.final:
         return outcome
     if dead := [session.name for session in sessions if session.has_fallen_silent()]:
@@ -266,7 +290,8 @@ def unless_host_died(sessions: Iterable[SshSession], probe: Callable[[], CheckOu
     return outcome
 
 
-def _outcome_of(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+def _evaluate_catching(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+    """Call `probe` once, and return its outcome. A RunbookError becomes an outcome that does not hold."""
     try:
         return probe()
     except RunbookError as error:
@@ -274,25 +299,28 @@ def _outcome_of(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
 
 
 def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, interval: float = 0.5) -> CheckOutcome:
-    """Poll like `check` for up to `patience` seconds, and return the last outcome without recording it."""
+    """Call `probe` for up to `patience` seconds, until its claim holds or is final. Return the last outcome.
+
+    Nothing is recorded, but each wait is shown as progress. A RunbookError counts as a failed outcome. A failure that
+    rests on cached facts is evaluated again with fresh ones.
+    """
     started = time.monotonic()
 
     def needs_no_fresh_facts(outcome: CheckOutcome) -> bool:
         return outcome.holds or not outcome.allowed or _blames_silent_host(outcome)
 
     def evaluate() -> CheckOutcome:
-        return cache.confirmed(partial(_outcome_of, probe), needs_no_fresh_facts)
+        return cache.confirmed(partial(_evaluate_catching, probe), needs_no_fresh_facts)
 
-    def before_waiting(outcome: CheckOutcome) -> None:
+    def report_wait(outcome: CheckOutcome) -> None:
         require_fresh_facts()  # now, or a claim that never holds would be awaited in both passes
         left = patience - (time.monotonic() - started)
-        step = f"waiting up to {left:.0f} s for: {name} ({outcome.text})"
-        emit_progress(step)
+        emit_progress(f"waiting up to {left:.0f} s for: {name} ({outcome.text})")
 
     return poll(
         evaluate,
         until=lambda outcome: outcome.holds or outcome.final,
         seconds=patience,
         interval=interval,
-        waiting=before_waiting,
+        waiting=report_wait,
     )

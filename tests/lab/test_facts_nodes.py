@@ -47,7 +47,7 @@ class Fault:
         self.unconcerned: set[str] = set()
         self._kind, self._reads, self._counting = kind, 0, threading.Lock()
         self._of_thread = threading.local()
-        answer, plan, outcome_of = HostFacts.__getitem__, StepRun.plan, checks._outcome_of
+        answer, plan, outcome_of = HostFacts.__getitem__, StepRun.plan, checks._evaluate_catching
 
         def answering(host: HostFacts, fact: AnyFact) -> Any:
             self.asked.add(type(fact))
@@ -74,7 +74,7 @@ class Fault:
 
         patch.setattr(HostFacts, "__getitem__", answering)
         patch.setattr(StepRun, "plan", planning)
-        patch.setattr(checks, "_outcome_of", judging)
+        patch.setattr(checks, "_evaluate_catching", judging)
 
 
 def planned(operate: Operate, chapter: int, kind: type | None, directory: Path) -> tuple[Fault, set[tuple[str, str]]]:

@@ -32,6 +32,7 @@ AREAS = {
     "rollback": (
         "remote/engine/rollback.py",
         "remote/engine/restarts.py",
+        "remote/engine/restart_verdict.py",
         "remote/engine/life_cycle.py",
         "remote/engine/reconciling.py",
         "remote/engine/undo_log.py",
@@ -66,6 +67,7 @@ TESTS = (
     "tests/unit/remote/test_hosts.py",
     "tests/unit/remote/test_limit*.py",
     "tests/unit/remote/test_reconciling.py",
+    "tests/unit/remote/test_restart_verdict.py",
     "tests/unit/remote/test_rollback*.py",
     "tests/unit/remote/test_waves*.py",
     "tests/unit/services/*/test_*_quorum.py",

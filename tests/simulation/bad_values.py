@@ -110,7 +110,7 @@ def nothing_is_taken_back(patch: pytest.MonkeyPatch) -> None:
 
 
 def other_hosts_keep_the_value(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Rollback, "spare_others", lambda rollback: True)
+    patch.setattr(Rollback, "restore_waiting_hosts", lambda rollback: True)
     patch.setattr(untried, "take_back", lambda *arguments: None)
 
 

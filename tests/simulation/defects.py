@@ -91,7 +91,7 @@ def _silent_master(patch: pytest.MonkeyPatch) -> None:
 
 
 def _no_earlier_hosts(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Hosts, "_watched", lambda hosts, steps, deadline: set())
+    patch.setattr(Hosts, "_find_watched_hosts", lambda hosts, steps, deadline: set())
 
 
 def _no_order(patch: pytest.MonkeyPatch) -> None:

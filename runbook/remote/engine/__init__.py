@@ -8,6 +8,7 @@ Begin with `fact_step`, which an author subclasses, and `change`, which it plans
   Its parts are `host_progress`, `planning`, `wave_script` and `script_runner`.
 - `life_cycle`: what is open on a host, from a write to its confirmation. `undo_log` keeps that in the `host_note`,
   and `reconciling` compares it with the host.
-- `restarts`: whether a daemon came back. If not, `rollback` takes the change back; without a restart, `untried` does.
+- `restarts`: whether a daemon came back, by the rules of `restart_verdict`. If not, `rollback` undoes the change;
+  without a restart, `untried` does.
 - `safe_point`: where Ctrl-C ends a call.
 """

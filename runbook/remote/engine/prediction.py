@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from runbook.facts import HostFacts
 from runbook.remote.engine.change import Change
-from runbook.remote.engine.life_cycle import obstacle
+from runbook.remote.engine.life_cycle import why_irreversible
 from runbook.remote.engine.restartable import as_daemon
 from runbook.remote.engine.step import ANYTHING, Step
 
@@ -39,6 +39,6 @@ def limit_of_rollback(step: Step, change: Change, facts: HostFacts, earlier: Seq
     if not current.instance:
         return ""
     of_files = (made.irreversible for other, made in earlier if current.reads(other.rewrites(made)))
-    if cause := obstacle(change, of_files):
+    if cause := why_irreversible(change, of_files):
         return f"no rollback: {cause}"
     return f"a rollback does not undo {', '.join(lasting)}" if lasting else ""

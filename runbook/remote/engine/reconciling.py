@@ -1,8 +1,12 @@
 """Bring the state of a host up to date with its files and its process, before anything is decided from it.
 
+The *state* (`HostUndo`) lists the host's open restarts, and the *writes* of files with which no daemon has come back
+yet. A process has *loaded* a write if it started after it. An *instance* identifies a process, and `restart.former` is
+the daemon before a restart. The *signature* of a file is its checksum, mode and owner.
+
 The state file says what was true when a run stopped. People restart, reboot and edit between runs. So `status`,
 `plan`, `verify` and `apply` all read the daemon (`read_observation`), and pass the result to `reconcile`. Only an
-apply stores what that returns.
+apply stores what that returns. Nothing in this module changes a host or its arguments.
 """
 
 from __future__ import annotations
@@ -20,7 +24,8 @@ from runbook.remote.engine.restartable import DaemonReading, Restartable
 class Observation:
     """What a host shows of the daemon with the step `label`, and of the writes for it.
 
-    traces: what each of these writes has left. signatures: those of their paths now (`former_files.py`).
+    traces: for each written file, when it was written, and its signatures before and after.
+    signatures: the signature of each of these paths now.
     """
 
     label: str
@@ -34,12 +39,15 @@ def read_observation(daemon: Restartable, facts: HostFacts, state: HostUndo) -> 
     reading = daemon.read_daemon(facts)
     writes = _select_writes(state, daemon.label, reading)
     traces = {file: read_trace(facts, file) for write in writes for file in write.files}
-    signed = paths_of(write for write in writes if write.has_copies)
-    return Observation(daemon.label, reading, traces, {path: signature(facts, path) for path in signed})
+    paths = paths_of(write for write in writes if write.has_copies)
+    return Observation(daemon.label, reading, traces, {path: signature(facts, path) for path in paths})
 
 
 def read_loaded(state: HostUndo, label: str, daemon: DaemonReading, facts: HostFacts) -> list[UnprovedWrite]:
-    """Return the writes with which the running process of a daemon has started. Raises FactUnknown."""
+    """Return the writes that the running process of the daemon `label` has loaded, by the times in `facts`.
+
+    Raises FactUnknown.
+    """
     return _select_loaded(state, label, daemon, lambda file: file.came_after(daemon.started, facts))
 
 
@@ -60,6 +68,7 @@ def reconcile(state: HostUndo, observed: Observation, *, is_healthy: bool) -> Ho
     runs_with_restored_files = not set(restart.loaded.get(now.instance, ())) <= set(paths_of(loaded))
     if not is_healthy or runs_with_restored_files:
         return state.with_restart(replace(restart, has_begun=True)) if loaded else state
+    # The healthy process is now what a rollback returns to. Its restart stays open only if later writes wait.
     record = next((write.record for write in state.read_by(now) if write not in loaded), restart.record)
     waiting = OpenRestart(restart.label, now, was_well=True, has_begun=False, record=record)
     return state.with_restart(waiting).with_in_force(loaded)
@@ -74,6 +83,10 @@ def _select_writes(state: HostUndo, label: str, daemon: DaemonReading) -> list[U
 def _select_loaded(
     state: HostUndo, label: str, daemon: DaemonReading, is_newer: Callable[[KeptFile], bool]
 ) -> list[UnprovedWrite]:
+    """Return the writes that a daemon's process has loaded; none if no process runs, or still the former one.
+
+    `is_newer` tells whether a file was written after the process started.
+    """
     restart = state.restart_by(label)
     if not daemon.instance or (restart and restart.former.instance == daemon.instance):
         return []

@@ -66,7 +66,7 @@ class RollingChange:
         return len(self._unfinished_hosts) > 1 and self._find_reason_to_stop() is None and self.turns.is_first_start()
 
     def _start_together(self) -> None:
-        """Change all unfinished hosts at once, then wait until they are healthy. Any that remain get their own turns."""
+        """Change all unfinished hosts at once, and wait until they are healthy. Some may remain unfinished."""
         hosts = self._unfinished_hosts
         emit_progress(f"first start: {len(hosts)} hosts together")
         self.waves.interruption.is_deferred = False
@@ -115,7 +115,7 @@ class RollingChange:
         self._await_if_changed(host)
 
     def _await_if_changed(self, host: HostParameters) -> None:
-        """Wait until a host is healthy if a step has changed it, or, unless Ctrl-C was pressed, if a restart is open."""
+        """Wait until a host is healthy if a step has changed it, or if a restart is open and nobody interrupted."""
         run = self.runs[host.name]
         has_changed = any(result.status is Status.CHANGED for result in run.results)
         if has_changed or (self.restarts.open_on(run) and not self.waves.interruption.is_noted):

@@ -153,7 +153,7 @@ class StepRun:
         return StepFailed(f"{self.change.summary}: {self.output}")
 
     def replan_to_confirm(self) -> str:
-        """Plan again from the last probe, and store that in `change`. Return why the step is not done; empty if it is."""
+        """Plan again from the last probe, and set `change`. Return why the step is not done; empty if it is."""
         try:
             self.change = self.plan()
         except RunbookError as error:  # its plan may have asked for a further fact

@@ -16,7 +16,7 @@ from runbook.remote.engine.former_files import FormerFile, KeptFile
 from runbook.remote.engine.life_cycle import UnprovedWrite, paths_of
 from runbook.remote.engine.reconciling import read_loaded
 from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.engine.rollback import make_back, paths_with, way_back
+from runbook.remote.engine.rollback import apply_rollback_steps, paths_with, way_back
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.gates.approval import Approval
@@ -88,7 +88,7 @@ def _of_daemon(
     if not steps:
         return
     emit(event="rollback", host=run.host)
-    results = make_back(run, steps, approval)
+    results = apply_rollback_steps(run, steps, approval)
     if restored := paths_with(Status.CHANGED, steps, results):
         yield Note(f"{daemon.label} was not restarted, so its files were taken back: {first(restored, 6)}")
     staying = {path: write.irreversible for write in writes if not write.has_copies for path in write.paths}

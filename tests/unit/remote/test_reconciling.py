@@ -11,7 +11,7 @@ from runbook.remote.engine.former_files import KeptFile, WriteTrace
 from runbook.remote.engine.life_cycle import FormerSetting, HostUndo, OpenRestart, RestartStage, UnprovedWrite
 from runbook.remote.engine.reconciling import Observation, reconcile
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.rollback import plan_way_back
+from runbook.remote.engine.rollback import plan_file_rollback
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.limit import ChangeEffect
 
@@ -122,7 +122,7 @@ def test_a_confirmed_revert_ends_the_entry():
 
 
 def test_only_the_way_back_from_another_record_names_its_record():
-    steps = plan_way_back(HostUndo((FIRST, SECOND)), [FIRST, SECOND], [process(10)], "second")
+    steps = plan_file_rollback(HostUndo((FIRST, SECOND)), [FIRST, SECOND], [process(10)], "second")
     assert [step.of_record for step in steps] == ["", "first"]
 
 
