@@ -80,7 +80,7 @@ class LimitedWaves:
             effects[change.step] = _foresee_effect(change, unedited, is_planned=not objection)
             self.limit.record(run.host, effects[change.step])
         run.apply_wave()
-        self._record_altered_files(run, effects, before | unedited)
+        self._record_altered_files(run, effects, {**before, **unedited})
 
     def _read_unedited_files(self, run: HostRun) -> FileMarks:
         """Read the files that the limit knows on a host. Return the marks of those that nobody else has edited."""

@@ -1,4 +1,12 @@
-"""One host over SSH: a connection that is kept open, framed scripts on standard input, and uploads."""
+"""`SshSession`: run scripts on one host and upload files to it, over one SSH connection that is kept open.
+
+A script goes to the standard input of `/bin/sh`. It consists of *pieces* (`shell.py`). The *transcript* of an execution
+has a *frame* for each piece that began: its output and, if it ended, its exit status. *Noise* is output outside frames.
+
+A *deadline* is a value of `time.monotonic()`. A *watchdog* closes the connection when it passes; a *heartbeat* of the
+script moves it. A host is *silent* if it does not answer at all. That is remembered for the rest of the command
+(`silence.py`), so that nobody waits for it twice.
+"""
 
 from __future__ import annotations
 
@@ -96,15 +104,22 @@ def may_have_run(error: RunbookError) -> bool:
 
 
 class SshSession:
-    """The connection to one host. Calls from several threads wait for each other."""
+    """The connection to one host. It opens on first use, and again after a loss. Calls of several threads take turns.
+
+        transcript = session.execute([Piece("a", "uptime")], deadline=time.monotonic() + 60)
+        transcript.frames["a"].out
+
+    A piece that exits with an error raises nothing: its frame has the status. Only a failure of the connection, of sudo
+    or of the shell raises.
+    """
 
     def __init__(self, name: str, login: Login, gateway: Gateway | None = None) -> None:
         self.name = name
         self.login = login
         self._gateway = gateway
-        self._turn = threading.RLock()
+        self._lock = threading.RLock()
         self._connection: fabric.Connection | None = None
-        self._reached = False
+        self._was_reached = False
         self.logged_in_at = 0.0
         """The `time.monotonic()` at which the last login ended."""
 
@@ -123,21 +138,21 @@ class SshSession:
         """
         patience = patience or CONNECT_TIMEOUT
         if deadline is not None:
-            patience = min(patience, _left(deadline))
+            patience = min(patience, _seconds_until(deadline))
         seconds = time_limits.to_answer(patience, self.login.connect_timeout)
-        if self._reached:  # a short ConnectTimeout must not cut the wait for an sshd that restarts
+        if self._was_reached:  # a short ConnectTimeout must not cut the wait for an sshd that restarts
             seconds = max(seconds, patience)
         limit = time.monotonic() + seconds
-        with self._turn:
+        with self._lock:
             if self._is_connected:
                 return
             self._connection = self._open_unless_silent(limit)
-            self._reached = True
+            self._was_reached = True
             self.logged_in_at = time.monotonic()
 
     def has_fallen_silent(self) -> bool:
         """Return whether the host has answered before, and is silent now. A broken connection is opened again first."""
-        if not self._reached:
+        if not self._was_reached:
             return False
         try:
             self.connect()
@@ -146,7 +161,10 @@ class SshSession:
         return False
 
     def _open_unless_silent(self, limit: float) -> fabric.Connection:
-        """Return a new connection. Raise a remembered silence at once, and remember a new one."""
+        """Log in by the time `limit`, and return the new connection. Raises HostUnreachable.
+
+        A host that is remembered as silent fails at once. One that stays silent now is remembered.
+        """
         probe = partial(answers_login, self.login, CONNECT_TIMEOUT)
         if known := silence.recall(str(self.login), probe):
             raise known.as_error()
@@ -161,32 +179,41 @@ class SshSession:
             raise
 
     def _open_with_retries(self, limit: float) -> fabric.Connection:
+        """Log in, with retries until the time `limit`, and return the new connection. Raises HostUnreachable."""
         try:
-            return self._connected(_left(limit))
+            return self._log_in_once(_seconds_until(limit))
         except HostUnreachable as error:
-            return self._retried(error, limit)
+            return self._retry_login(error, limit)
 
-    def _retried(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
-        """Try again after the first attempt failed, unless the cause is permanent. Raises the last attempt's error."""
+    def _retry_login(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
+        """Log in again after the first attempt ended with `failure`, and return the new connection.
+
+        Raises the last attempt's error at the time `limit`. Subclasses of HostUnreachable are not retried.
+        """
         import tenacity  # imports tornado and asyncio
 
         # If the host was reachable before, its sshd may be restarting: retry until the time is up, not just twice.
-        stop = tenacity.stop_before_delay(limit - time.monotonic() - SHORTEST_RETRY)
+        stop: tenacity.stop.stop_base = tenacity.stop_before_delay(limit - time.monotonic() - SHORTEST_RETRY)
+        if not self._was_reached:
+            stop = tenacity.stop_after_attempt(3) | stop
         for attempt in tenacity.Retrying(
             retry=tenacity.retry_if_exception(lambda error: type(error) is HostUnreachable),
-            stop=stop if self._reached else tenacity.stop_after_attempt(3) | stop,
+            stop=stop,
             wait=tenacity.wait_random(0.1, 1.0),
             reraise=True,
         ):
             with attempt:
                 if attempt.retry_state.attempt_number == 1:
                     raise failure
-                connection = self._connected(_left(limit))
+                connection = self._log_in_once(_seconds_until(limit))
         return connection
 
-    def _connected(self, timeout: float) -> fabric.Connection:
+    def _log_in_once(self, timeout: float) -> fabric.Connection:
+        """Make one attempt to log in, through the gateway if there is one, and return the new connection."""
         with trace.span(self.name, lambda: f"log in as {self.login}"):
-            return self._gateway.connect(self.login, timeout) if self._gateway else connect(self.login, timeout)
+            if self._gateway:
+                return self._gateway.connect(self.login, timeout)
+            return connect(self.login, timeout)
 
     @property
     def _is_connected(self) -> bool:
@@ -205,7 +232,7 @@ class SshSession:
 
     def close(self) -> None:
         """Close the connection, if it is open."""
-        with self._turn:
+        with self._lock:
             if self._connection is not None:
                 self._connection.close()
                 self._connection = None
@@ -233,9 +260,10 @@ class SshSession:
         host's shell does not run the script as a POSIX shell must.
         """
         pieces = list(pieces)
-        with trace.span(self.name, lambda: _subject(pieces)) as span:
+        with trace.span(self.name, lambda: _describe_pieces(pieces)) as span:
             transcript = self._execute(pieces, deadline, on_mark, environment, exclusive)
-            span.status = f"exit status {max((frame.status or 0 for frame in transcript.frames.values()), default=0)}"
+            statuses = [frame.status or 0 for frame in transcript.frames.values()]
+            span.status = f"exit status {max(statuses, default=0)}"
         return transcript
 
     def _execute(
@@ -246,18 +274,19 @@ class SshSession:
         environment: str,
         exclusive: bool,
     ) -> Transcript:
+        """Compose one script from the pieces, run it, and return its transcript. Raises if that is incomplete."""
         marker = new_marker()
         if exclusive:
-            environment += exclusive_prologue(max(1, int(_left(deadline)) - 2))
+            environment += exclusive_prologue(max(1, int(_seconds_until(deadline)) - 2))
         script = compose(pieces, marker, environment)
         reader = TranscriptReader(marker, on_mark)
-        with self._limited(deadline, reader) as watchdog:
+        with self._hold_connection(deadline, reader) as watchdog:
 
             def on_beat() -> None:
                 watchdog.renew()
                 emit_progress("the script makes progress", host=self.name)
 
-            status = self._converse(watchdog, script, reader, on_beat)
+            status = self._run_on_channel(watchdog, script, reader, on_beat)
         transcript = reader.close()
         if not transcript.done or transcript.broken or transcript.lacking(pieces):
             raise self.broken_off(status, transcript)
@@ -268,8 +297,8 @@ class SshSession:
 
         Its standard input stays open. Other calls do not wait for it. Raises BecomeFailed, and HostUnreachable.
         """
-        with self._limited(deadline, TranscriptReader("")) as watchdog:
-            channel = self._channel(watchdog)
+        with self._hold_connection(deadline, TranscriptReader("")) as watchdog:
+            channel = self._open_channel(watchdog)
             try:
                 self._send_script(channel, script, watchdog)
             except BaseException:
@@ -278,22 +307,24 @@ class SshSession:
             return channel
 
     @contextmanager
-    def _limited(self, deadline: float, reader: TranscriptReader) -> Iterator[Watchdog]:
-        """Wait for the other calls. Then close the connection at the deadline, which ends any call that hangs.
+    def _hold_connection(self, deadline: float, reader: TranscriptReader) -> Iterator[Watchdog]:
+        """Reserve the connection for a `with` block, and yield a watchdog that closes it at the deadline.
 
-        Raises DeadlinePassed, or ConnectionLost if the connection broke before the deadline.
+        That ends any call that hangs. If the connection breaks inside the block, it is closed, and DeadlinePassed is
+        raised, or ConnectionLost before the deadline. Both carry the output that `reader` has received.
         """
         called = time.monotonic()
 
-        def end() -> None:
-            if (connection := self._connection) is not None and connection.is_connected:
+        def close_transport() -> None:
+            connection = self._connection
+            if connection is not None and connection.is_connected:
                 connection.transport.close()
 
-        with self._turn:
+        with self._lock:
             deadline += max(0.0, self.logged_in_at - called)  # this call has waited for the login of another
             if time.monotonic() >= deadline:
-                raise self._timed_out(reader.close())
-            with Watchdog(deadline, end) as watchdog:
+                raise self._build_timeout_error(reader.close())
+            with Watchdog(deadline, close_transport) as watchdog:
                 try:
                     yield watchdog
                 except channels.BROKEN as error:
@@ -301,32 +332,37 @@ class SshSession:
                     self.close()
                     transcript = reader.close()
                     if late:
-                        raise self._timed_out(transcript) from error
-                    raise self._lost(reason_of(error), transcript) from error
+                        raise self._build_timeout_error(transcript) from error
+                    raise self._build_lost_error(reason_of(error), transcript) from error
 
-    def _log_in(self, watchdog: Watchdog) -> None:
+    def _ensure_logged_in(self, watchdog: Watchdog) -> None:
         """Open the connection unless it is open. The login does not count against the deadline of a script."""
         if watchdog.expired:
             raise TimeoutError
         with watchdog.paused():
             self.connect(watchdog.deadline)
 
-    def _channel(self, watchdog: Watchdog) -> paramiko.Channel:
-        """Open a channel. If the open connection turns out to be dead, reconnect: nothing was sent yet."""
+    def _open_channel(self, watchdog: Watchdog) -> paramiko.Channel:
+        """Open and return a channel. If the open connection turns out to be dead, reconnect: nothing was sent yet."""
         if self._is_connected:
             try:
-                return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(watchdog.deadline)))
+                return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _seconds_until(watchdog.deadline)))
             except channels.BROKEN:
                 self.close()
-        self._log_in(watchdog)
+        self._ensure_logged_in(watchdog)
         try:
-            return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(watchdog.deadline)))
+            return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _seconds_until(watchdog.deadline)))
         except paramiko.ChannelException as error:
-            raise self._no_shell(f"sshd opened no session ({error.text})") from error
+            raise self._build_no_shell_error(f"sshd opened no session ({error.text})") from error
 
-    def _converse(self, watchdog: Watchdog, script: str, reader: TranscriptReader, on_beat: Callable[[], None]) -> int:
-        """Send the script, read its output, and return its exit status. Raises what `_read_to_end` does."""
-        channel = self._channel(watchdog)
+    def _run_on_channel(
+        self, watchdog: Watchdog, script: str, reader: TranscriptReader, on_beat: Callable[[], None]
+    ) -> int:
+        """Run a script on a new channel, feed its output to `reader`, and return its exit status.
+
+        `on_beat` is called at each heartbeat. Raises EOFError if the channel closes too early.
+        """
+        channel = self._open_channel(watchdog)
         try:
             if self._send_script(channel, script, watchdog):
                 channel.shutdown_write()
@@ -335,12 +371,12 @@ class SshSession:
             channels.close(channel)
 
     def _send_script(self, channel: paramiko.Channel, script: str, watchdog: Watchdog) -> bool:
-        """Start the shell, and return whether it took all of the script."""
+        """Start the shell, through sudo if the login needs that, and send the script. Return whether all of it went."""
         if not self.login.become:
-            self._start(channel, "/bin/sh -s")
+            self._start_command(channel, "/bin/sh -s")
             return channels.send(channel, script)
         password = self.login.become_password().reveal() if self.login.become_password else ""
-        self._start(channel, SUDO)
+        self._start_command(channel, SUDO)
         if password:
             self._answer_sudo(channel, password, watchdog)
         return channels.send(channel, f"\n{script}")
@@ -353,11 +389,11 @@ class SshSession:
                 self._try_password(channel, prompt, password, watchdog)
             except passwords.RefusedBefore:
                 cause = "it did not accept the password, which is not sent again"
-                raise self._sudo_refused(cause, sudo.wrong_password_hint(self.login)) from None
+                raise self._build_sudo_error(cause, sudo.wrong_password_hint(self.login)) from None
             except sudo.WrongPassword as error:
-                raise self._sudo_refused(str(error), sudo.wrong_password_hint(self.login)) from None
+                raise self._build_sudo_error(str(error), sudo.wrong_password_hint(self.login)) from None
             if not prompt.is_granted:
-                raise self._sudo_refused(prompt.output, sudo_hint(self.login, prompt.output))
+                raise self._build_sudo_error(prompt.output, sudo_hint(self.login, prompt.output))
         elif not prompt.is_granted:
             reader = TranscriptReader(new_marker())
             reader.feed("err", prompt.output)
@@ -366,7 +402,11 @@ class SshSession:
     def _try_password(
         self, channel: paramiko.Channel, prompt: sudo.SudoPrompt, password: str, watchdog: Watchdog
     ) -> None:
-        """Send the password while all other tries for this account wait. Raises WrongPassword and RefusedBefore."""
+        """Send the password to sudo, while all other tries for this account wait. `prompt` then shows the outcome.
+
+        Raises WrongPassword if sudo refuses it, or may have counted a failure, and RefusedBefore if it has refused this
+        password earlier. Another failure of sudo returns with `prompt.is_granted` False.
+        """
         account = f"sudo of {account_of(self.login, self._transport)}"
         with ExitStack() as stack:
             with watchdog.paused():
@@ -392,14 +432,14 @@ class SshSession:
             channel.exec_command(f"kill -9 {pid}")
             channel.recv_exit_status()
 
-    def _start(self, channel: paramiko.Channel, command: str) -> None:
+    def _start_command(self, channel: paramiko.Channel, command: str) -> None:
         """Start a command. Raises LoginShellFailed if sshd refuses to run one for this login."""
         try:
             channel.exec_command(command)
         except paramiko.SSHException as error:
             if not self._transport.is_active():
                 raise
-            raise self._no_shell("sshd refused to run a command") from error
+            raise self._build_no_shell_error("sshd refused to run a command") from error
 
     # uploads
 
@@ -415,7 +455,7 @@ class SshSession:
         total = artifact_size(upload)
         with (
             trace.span(self.name, lambda: f"upload {upload.local.name}"),
-            self._limited(deadline, TranscriptReader("")) as watchdog,
+            self._hold_connection(deadline, TranscriptReader("")) as watchdog,
         ):
 
             def progress(done: int, total: int) -> None:
@@ -423,10 +463,10 @@ class SshSession:
                 if on_progress:
                     on_progress(done, total)
 
-            self._log_in(watchdog)
+            self._ensure_logged_in(watchdog)
             try:
                 with self._open_sftp() as sftp:
-                    return self._send(sftp, upload, total, watchdog.deadline, progress)
+                    return self._send_file(sftp, upload, total, watchdog.deadline, progress)
             except paramiko.SFTPError as error:
                 raise StepFailed(
                     f"{self.name}: its SFTP server sent an invalid response ({error})",
@@ -435,6 +475,7 @@ class SshSession:
 
     @contextmanager
     def _open_sftp(self) -> Iterator[paramiko.SFTPClient]:
+        """Yield an SFTP client, and close it afterwards. Raises StepFailed if the host has no SFTP."""
         try:
             sftp = self._transport.open_sftp_client()
         except paramiko.SSHException as error:
@@ -447,11 +488,15 @@ class SshSession:
         finally:
             channels.close(sftp.sock)
 
-    def _send(
+    def _send_file(
         self, sftp: paramiko.SFTPClient, upload: Upload, total: int, deadline: float, on_progress: Progress | None
     ) -> str:
+        """Send a file of `total` bytes over SFTP, and return its path on the host.
+
+        Raises StepFailed if the host cannot store it. An error of the connection is passed on.
+        """
         try:
-            return send(sftp, upload, total, lambda path: self._sha256_of(path, deadline), on_progress)
+            return send(sftp, upload, total, lambda path: self._compute_sha256(path, deadline), on_progress)
         except OSError as error:
             channel = sftp.get_channel()
             if isinstance(error, ConnectionError | TimeoutError) or channel is None or channel.closed:
@@ -461,10 +506,10 @@ class SshSession:
                 f"check disk space and permissions in the home of {self.login.user}",
             ) from error
 
-    def _sha256_of(self, path: str, deadline: float) -> str:
-        frame = self.execute([Piece("0", f"sha256sum < {quote(path)}", subject="check an upload")], deadline).frames[
-            "0"
-        ]
+    def _compute_sha256(self, path: str, deadline: float) -> str:
+        """Return the SHA-256 of a file on the host, in hex; empty if the file cannot be read."""
+        piece = Piece("0", f"sha256sum < {quote(path)}", subject="check an upload")
+        frame = self.execute([piece], deadline).frames["0"]
         return frame.out.partition(" ")[0]
 
     # errors
@@ -479,11 +524,11 @@ class SshSession:
             )
         if transcript.pid is None:
             if self.login.become and (status == SUDO_REFUSED or sudo.is_of_sudo(noise)):
-                return self._sudo_refused(noise, sudo_hint(self.login, noise))
-            return self._no_shell(f"the login's command ended with exit status {status}", noise)
+                return self._build_sudo_error(noise, sudo_hint(self.login, noise))
+            return self._build_no_shell_error(f"the login's command ended with exit status {status}", noise)
         if transcript.frames and status > 128 and not transcript.broken:
-            return self._lost(f"the script's shell was ended by signal {status & 127}", transcript)
-        place = f"after {_completed(transcript)}"
+            return self._build_lost_error(f"the script's shell was ended by signal {status & 127}", transcript)
+        place = f"after {_describe_completed(transcript)}"
         if unfinished := [(key, frame) for key, frame in transcript.frames.items() if frame.status is None]:
             key, frame = unfinished[0]
             place += f", in '{key}'"
@@ -497,47 +542,51 @@ class SshSession:
             transcript,
         )
 
-    def _sudo_refused(self, cause: str, hint: str) -> BecomeFailed:
+    def _build_sudo_error(self, cause: str, hint: str) -> BecomeFailed:
+        """Return the error for a sudo that has refused the login's user, with secrets in `cause` masked."""
         return BecomeFailed(f"{self.name}: sudo refused {self.login.user}: {mask(cause)}", hint)
 
-    def _no_shell(self, cause: str, output: str = "") -> LoginShellFailed:
+    def _build_no_shell_error(self, cause: str, output: str = "") -> LoginShellFailed:
         """Return the error for a login that sshd accepted without starting `/bin/sh -s`."""
         return LoginShellFailed(
             f"{self.name}: {self.login} accepted the login but started no shell: {cause}; its output: "
             f"{output.strip() or 'none'}",
-            _shell_hint(self.login.user, output),
+            _choose_shell_hint(self.login.user, output),
         )
 
-    def _lost(self, reason: str, transcript: Transcript) -> ConnectionLost:
+    def _build_lost_error(self, reason: str, transcript: Transcript) -> ConnectionLost:
+        """Return the error for a connection that broke during a script. It says how many pieces had ended."""
         return ConnectionLost(
-            f"{self.name}: connection lost after {_completed(transcript)} ({reason})",
+            f"{self.name}: connection lost after {_describe_completed(transcript)} ({reason})",
             "run again; completed steps are skipped",
             transcript,
         )
 
-    def _timed_out(self, transcript: Transcript) -> DeadlinePassed:
+    def _build_timeout_error(self, transcript: Transcript) -> DeadlinePassed:
+        """Return the error for a script that passed its deadline. It names the process that may still run."""
         left = f"; process {transcript.pid} may still be running there" if transcript.pid else ""
         return DeadlinePassed(
-            f"{self.name} did not finish within its deadline: it ended after {_completed(transcript)}{left}",
+            f"{self.name} did not finish within its deadline: it ended after {_describe_completed(transcript)}{left}",
             "check the host (load, disk, a hanging mount), then run again; completed steps are skipped",
             transcript,
         )
 
 
-def _subject(pieces: Iterable[Piece]) -> str:
-    """Return what an execution is for. Its scripts are not quoted, because they may hold secrets."""
+def _describe_pieces(pieces: Iterable[Piece]) -> str:
+    """Return the subjects of the pieces, for the trace. Their scripts are left out, because they may hold secrets."""
     return "; ".join(dict.fromkeys(piece.subject for piece in pieces if piece.subject)) or "run a script"
 
 
 def _read_to_end(
     channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None] = lambda: None
 ) -> int:
-    """Read the output of a program, and return its exit status.
+    """Feed the output of a program to `reader` until it ends, and return its exit status.
 
     Raises EOFError if the channel closed before the exit status and all of the output had arrived.
     """
-    _drain(channel, reader, on_beat)
-    if not channel.exit_status_ready() or (status := channel.recv_exit_status()) == -1:
+    _read_output(channel, reader, on_beat)
+    status = channel.recv_exit_status() if channel.exit_status_ready() else -1
+    if status == -1:  # paramiko's value for a missing one
         raise EOFError("it ended without an exit status")
     # sshd may send the exit status before the last of the output.
     if channel.closed and not channel.eof_received and not reader.done:
@@ -545,8 +594,11 @@ def _read_to_end(
     return status & 0xFF
 
 
-def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:
-    """Read both output streams until the program has ended and its output is complete."""
+def _read_output(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:
+    """Feed both output streams to `reader`, until the program has ended and its output is complete.
+
+    Heartbeats are removed from standard error, and reported to `on_beat`. Also returns if the channel is closed.
+    """
     arrival = channels.Arrival(channel)
     decoders = {name: codecs.getincrementaldecoder("utf-8")("backslashreplace") for name in ("out", "err")}
     exited: float | None = None
@@ -578,7 +630,7 @@ def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callabl
             arrival.take(1.0)
 
 
-def _shell_hint(user: str, output: str) -> str:
+def _choose_shell_hint(user: str, output: str) -> str:
     """Return the hint for a login that starts no shell, chosen by the `output` that it printed instead."""
     if re.search("password (has )?(expired|change)|change your password", output, re.IGNORECASE):
         return f"the password of {user} has expired: set a new one (`passwd {user}` as root), see `chage -l {user}`"
@@ -589,10 +641,11 @@ def _shell_hint(user: str, output: str) -> str:
     )
 
 
-def _completed(transcript: Transcript) -> str:
+def _describe_completed(transcript: Transcript) -> str:
+    """Return how many pieces have ended, as a text such as `2 completed steps`."""
     return plural(sum(frame.status is not None for frame in transcript.frames.values()), "completed step")
 
 
-def _left(deadline: float) -> float:
+def _seconds_until(deadline: float) -> float:
     """Return the seconds until `deadline`, at least 0.1: some calls interpret 0 as no limit."""
     return max(0.1, deadline - time.monotonic())

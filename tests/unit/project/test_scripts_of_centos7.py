@@ -70,7 +70,7 @@ def test_only_the_core_creates_pieces() -> None:
         "remote.hosts.Hosts.run.run_on",
         "remote.ssh.full_disks._measure",
         "remote.ssh.relay._run",
-        "remote.ssh.session.SshSession._sha256_of",
+        "remote.ssh.session.SshSession._compute_sha256",
         "remote.ssh.streams._Stream.start",
     }
 
