@@ -200,7 +200,7 @@ class HostRun:
     def read_for(self, step: Step) -> HostFacts:
         """Read the host for one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
         other = self.with_steps([step])
-        other._probe()
+        other._probe_open_steps()
         (run,) = other._progress.runs
         if run.error is not None:
             raise run.error
@@ -242,24 +242,24 @@ class HostRun:
         those with their labels. Raises StepFailed, and the errors of a connection.
         """
         self._update_steps(steps)
-        facts = self._probe()
+        facts = self._probe_open_steps()
         if self.undo is not None and self._needs_state_file:
             self.undo.read(self.session, facts, self.record if self.mode is Mode.APPLY else None)
         if self._end_if_unsupported():
             return
         if self._add_guards():
-            self._probe()
+            self._probe_open_steps()
         if self.undo is not None:
             self.undo.daemons(self.host).update({daemon.label: daemon for daemon in self.readers} | self.daemons)
         for run in self._progress.open:
             if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
                 run.step = run.step.with_choice(chosen)
-        self._plan()
+        self._plan_open_steps()
 
     def is_converged(self) -> bool:
         """Read the host, and return whether no step has a change to make; False after an error. Nothing is recorded."""
         try:
-            self._probe()
+            self._probe_open_steps()
             return all(change is None or change.kept for change in (run.plan() for run in self._progress.runs))
         except RunbookError:
             return False
@@ -306,12 +306,12 @@ class HostRun:
             self._runner.count_retry_or_raise(broken)
             # It is unknown which of the remaining changes were made. Wait for the script if it is still running, probe,
             # and plan again: nothing is repeated blindly.
-            self._probe(exclusive=True)
+            self._probe_open_steps(exclusive=True)
         else:
             if not self._record_wave_results(transcript):
                 self._progress.skip_after_failure(self._progress.open)
         if not self.finished:
-            self._plan()
+            self._plan_open_steps()
 
     def skip(self, reason: str, steps: Sequence[Step] = ()) -> None:
         """Record the remaining steps as skipped because of `reason`.
@@ -369,7 +369,7 @@ class HostRun:
         host.as_found = self.as_found
         return PendingFacts(host, needed, runs[0].index if runs else 0)
 
-    def _probe(self, exclusive: bool = False) -> HostFacts:
+    def _probe_open_steps(self, exclusive: bool = False) -> HostFacts:
         """Read the host for the open steps, store that reading in each of them, and return it.
 
         `exclusive` waits for a change that is still running. Raises the errors of a connection.
@@ -422,7 +422,7 @@ class HostRun:
             run.step = step
         return replaced
 
-    def _plan(self) -> None:
+    def _plan_open_steps(self) -> None:
         """Plan the open steps from their last reading: set the next wave of an apply, or record all predictions."""
         if self.mode is Mode.APPLY:
             self._next_wave = plan_wave(self._progress, self._find_unloaded_restored_files)

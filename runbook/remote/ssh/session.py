@@ -261,12 +261,12 @@ class SshSession:
         """
         pieces = list(pieces)
         with trace.span(self.name, lambda: _describe_pieces(pieces)) as span:
-            transcript = self._execute(pieces, deadline, on_mark, environment, exclusive)
+            transcript = self._run_pieces(pieces, deadline, on_mark, environment, exclusive)
             statuses = [frame.status or 0 for frame in transcript.frames.values()]
             span.status = f"exit status {max(statuses, default=0)}"
         return transcript
 
-    def _execute(
+    def _run_pieces(
         self,
         pieces: list[Piece],
         deadline: float,
