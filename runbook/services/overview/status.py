@@ -134,12 +134,12 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
 
 
 def _doubt_rows_of_dead_slaves(parts: tuple[PartStatus, ...], diagnosis: Diagnosis) -> tuple[PartStatus, ...]:
-    """Take the ✓ from the rows `slaves` and `apps` while Mesos still lists a dead host as active, with its tasks."""
+    """Take the ✓ from the rows `slaves` and `apps` while Mesos still lists a dead host, and counts its tasks."""
     from runbook.services.overview.rules.access import UNREACHABLE
 
     slaves = next((part.members for part in parts if part.part == "slaves"), {})
     dead = [root.subject for root in diagnosis.roots if root.id == UNREACHABLE.id]
-    unnoticed = [name for name in dead if slaves.get(name) == "active"]
+    unnoticed = [name for name in dead if slaves.get(name, "not registered") != "not registered"]
     if not unnoticed:
         return parts
 
