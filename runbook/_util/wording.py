@@ -80,3 +80,9 @@ def chapter_ending(number: str, title: str, outcome: str) -> str:
 def mentions(text: str, names: Collection[str]) -> bool:
     """Return whether a text has one of these host names or addresses as a whole word: `node1` is not in `node10`."""
     return any(word in names for word in re.findall(r"\w+(?:[-.]\w+)*", text))
+
+
+def list_subjects(text: str) -> set[str]:
+    """Return the names before the colons of a list of problems, such as `node1, node2: stopped; node3: no answer`."""
+    lists = re.findall(r"(?:^|; )([\w.-]+(?:, [\w.-]+)*): ", text, re.MULTILINE)
+    return {name for names in lists for name in names.split(", ")}

@@ -16,9 +16,10 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import compress
 from typing import TYPE_CHECKING, Any
 
-from runbook._util.concurrency import poll
+from runbook._util.concurrency import poll, run_concurrently
 from runbook.errors import (
     BecomeFailed,
     CheckFailed,
@@ -34,7 +35,7 @@ from runbook.events import emit, emit_progress
 from runbook.facts.cache import cache
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
-from runbook.remote.ssh.silence import mentions_silent_host
+from runbook.remote.ssh.silence import blames_only_silent_hosts
 from runbook.secrets import redact
 from runbook.views.frames import pd
 from runbook.views.marks import LITERAL, MARKS
@@ -247,8 +248,8 @@ def _evaluate_final_if_silent(probe: Callable[[], CheckOutcome]) -> CheckOutcome
 
 
 def _blames_silent_host(outcome: CheckOutcome) -> bool:
-    """Return whether a claim has failed with a text that names a silent host."""
-    return not outcome.holds and mentions_silent_host(outcome.text)
+    """Return whether a claim has failed with a text that blames silent hosts alone."""
+    return not outcome.holds and blames_only_silent_hosts(outcome.text)
 
 
 def unmet(claim: str, outcome: CheckOutcome, seconds: float = 0.0) -> CheckFailed:
@@ -285,7 +286,9 @@ def unless_host_died(sessions: Iterable[SshSession], probe: Callable[[], CheckOu
     outcome = _evaluate_catching(probe)
     if outcome.holds or outcome.final:
         return outcome
-    if dead := [session.name for session in sessions if session.has_fallen_silent()]:
+    lost = [session for session in sessions if session.has_lost_connection]
+    silent = run_concurrently(lambda session: session.has_fallen_silent(), lost)
+    if dead := [session.name for session in compress(lost, silent)]:
         return replace(outcome, text=f"{', '.join(dead)} stopped answering: {outcome.text}", final=True)
     return outcome
 

@@ -24,7 +24,7 @@ from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
 from runbook.records.history import SectionHistory, last_runs
 from runbook.remote.modes import Mode
-from runbook.remote.ssh.silence import mentions_silent_host
+from runbook.remote.ssh.silence import blames_only_silent_hosts
 from runbook.running.protocol import Runnable
 
 
@@ -132,7 +132,7 @@ def fails_only_for_silent_hosts(section: SectionHistory) -> bool:
     """Return whether steps or checks have failed, and each of them is on a silent host or names one."""
     failed = [e for e in (*section.steps, *section.checks) if outcomes.of_event(e, section.mode) is Outcome.FAILED]
     texts = [event.get("host") or event.get("evidence", "") for event in failed]
-    return bool(texts) and all(map(mentions_silent_host, texts))
+    return bool(texts) and all(map(blames_only_silent_hosts, texts))
 
 
 def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: object) -> None:

@@ -135,3 +135,16 @@ def test_a_resumed_apply_rolls_back_its_restart_after_a_reboot_if_the_daemon_fai
     )
     assert history.runs[-1].error is not None
     assert _read_files(history, "cluster")[0] == "a"
+
+
+def test_a_rollback_does_not_start_a_daemon_that_someone_has_stopped_and_whose_start_was_refused() -> None:
+    history = _play(
+        "2",
+        Edit("cluster", "c7"),
+        PLAN,
+        Command(approval="--plan", crash=78),
+        Incident("kill", "node2", MASTER),
+        Command(again="resume", approval="--plan"),
+    )
+    assert "unplanned-change" in str(history.runs[-1].error)
+    assert MASTER not in history.cluster.hosts["node2"].processes

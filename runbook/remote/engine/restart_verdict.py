@@ -26,6 +26,7 @@ class RestartEvidence:
     has_failed_script: whether the script of the daemon's step has exited with an error in this call.
     has_failed_wait: whether this call has waited in vain for the host to become healthy.
     has_failed_step: whether any step of the host has failed, so that there was no such wait.
+    is_refused: whether a gate of the daemon's step was not approved in this call.
     """
 
     instance: str
@@ -33,6 +34,7 @@ class RestartEvidence:
     has_failed_script: bool
     has_failed_wait: bool
     has_failed_step: bool
+    is_refused: bool = False
 
 
 class FailureCriterion(Enum):
@@ -76,6 +78,8 @@ def choose_criterion(restart: OpenRestart, seen: RestartEvidence) -> FailureCrit
         return FailureCriterion.NEVER
     if seen.has_failed_script:
         return FailureCriterion.ALWAYS
+    if seen.is_refused and not restart.has_begun:  # a rollback would make the start that was just refused
+        return FailureCriterion.NEVER
     if is_down and (seen.has_failed_wait or restart.former.instance):
         return FailureCriterion.ALWAYS
     if is_down or is_former:

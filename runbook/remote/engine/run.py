@@ -18,7 +18,7 @@ changes, for a rollback (`undo_log.py`). `HostRun` only coordinates these parts:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import InitVar, dataclass, field, replace
 from itertools import takewhile
 
@@ -91,6 +91,7 @@ class HostRun:
     installing: str = field(default="", kw_only=True)
     undo: UndoLog | None = field(default=None, kw_only=True)
     was_well: bool = field(default=False, init=False)
+    refused_steps: set[str] = field(default_factory=set, init=False)
     readers: Sequence[Restartable] = field(default=(), kw_only=True)
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
     reading: HostFacts | None = field(default=None, kw_only=True)
@@ -320,6 +321,11 @@ class HostRun:
         whose script was cut off by a lost connection is not skipped: it is changed if the host shows that, or failed.
         """
         self._progress.skip_open(reason, self._next_wave.runs, steps)
+
+    def skip_at_gate(self, gate: str, labels: Collection[str]) -> None:
+        """Skip the remaining steps, because `gate` was refused for these labels. Add them to `refused_steps`."""
+        self.refused_steps.update(labels)
+        self.skip(f"gate '{gate}' was not approved", [step for step in self.steps if step.label in labels])
 
     # the released names
     is_in_turn = has_begun_daemon_change

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from runbook.errors import RunbookError, StepFailed
+from runbook.errors import MAY_HAVE_CHANGED, RunbookError, StepFailed
 from runbook.facts.host import HostFacts
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import PendingFacts
@@ -176,7 +176,7 @@ class StepRun:
     def given_up(self, reason: str, hint: str | None = None) -> tuple[str, str]:
         """Return the summary and diff for a step that did not succeed. They show a change that was `cut_off`."""
         if self.cut_off and self.attempted:
-            return str(RunbookError(f"{reason}; the change may have been made", hint)), self.attempted.diff
+            return str(RunbookError(f"{reason}; {MAY_HAVE_CHANGED}", hint)), self.attempted.diff
         return str(RunbookError(reason, hint)), ""
 
     def finish(self, result: StepResult, mode: Mode) -> None:

@@ -82,7 +82,7 @@ class Waves:
                 self.stopped = refused
                 for run in runs:
                     if labels := [item.label for item in changes if item.host == run.host]:
-                        run.skip(f"gate '{gate}' was not approved", [s for s in run.steps if s.label in labels])
+                        run.skip_at_gate(gate, labels)
             else:
                 self._approved.update(changes)
 

@@ -5,6 +5,8 @@ Only the `Login` determines how a host is reached. fabric reads no configuration
 
 from __future__ import annotations
 
+import errno
+import os
 import threading
 import time
 from collections.abc import Sequence
@@ -113,17 +115,19 @@ def is_silence(error: HostUnreachable) -> bool:
 def is_closed_port(error: HostUnreachable) -> bool:
     """Return whether `connect` failed because the host, or its jump host, refused the TCP connection."""
     cause = error.__cause__
-    if isinstance(cause, HostUnreachable):
-        return is_closed_port(cause)
     if isinstance(cause, paramiko.ssh_exception.NoValidConnectionsError):
         return any(isinstance(reason, ConnectionRefusedError) for reason in cause.errors.values())
-    return isinstance(cause, ConnectionRefusedError)
+    # A jump host and a ProxyCommand report it only as the text of strerror(3).
+    return isinstance(cause, ConnectionRefusedError) or os.strerror(errno.ECONNREFUSED) in error.message
 
 
-def answers_login(login: Login, timeout: float) -> bool:
-    """Log in and out again, and return whether the SSH server has answered, even if with a refusal."""
+def answers_login(login: Login, timeout: float, gateway: Gateway | None = None) -> bool:
+    """Log in and out again, and return whether the SSH server has answered, even if with a refusal.
+
+    The shared connection to its `gateway` spares that jump host a login for each try.
+    """
     try:
-        connect(login, timeout).close()
+        connect(login, timeout, gateway.connection(timeout) if gateway else None).close()
     except HostUnreachable as error:
         return not is_silence(error)
     except RunbookError:  # nothing was tried: the next login reports why

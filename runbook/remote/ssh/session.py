@@ -150,14 +150,22 @@ class SshSession:
             self._was_reached = True
             self.logged_in_at = time.monotonic()
 
+    @property
+    def has_lost_connection(self) -> bool:
+        """Whether the host has answered before, and no connection is open now."""
+        return self._was_reached and not self._is_connected
+
     def has_fallen_silent(self) -> bool:
-        """Return whether the host has answered before, and is silent now. A broken connection is opened again first."""
-        if not self._was_reached:
+        """Log in again if the connection is lost, and return whether the host is silent.
+
+        If its jump host is silent, nothing is known of the host, and the result is False.
+        """
+        if not self.has_lost_connection:
             return False
         try:
             self.connect()
-        except HostUnreachable:
-            return silence.is_remembered(str(self.login))
+        except HostUnreachable as error:
+            return not error.is_of_gateway and silence.is_remembered(str(self.login))
         return False
 
     def _open_unless_silent(self, limit: float) -> fabric.Connection:
@@ -165,7 +173,7 @@ class SshSession:
 
         A host that is remembered as silent fails at once. One that stays silent now is remembered.
         """
-        probe = partial(answers_login, self.login, CONNECT_TIMEOUT)
+        probe = partial(answers_login, self.login, CONNECT_TIMEOUT, self._gateway)
         if known := silence.recall(str(self.login), probe):
             raise known.as_error()
         began = time.monotonic()
@@ -329,11 +337,12 @@ class SshSession:
                     yield watchdog
                 except channels.BROKEN as error:
                     late = watchdog.expired
+                    farewell = getattr(self._connection and self._connection.transport, "farewell", "")
                     self.close()
                     transcript = reader.close()
                     if late:
                         raise self._build_timeout_error(transcript) from error
-                    raise self._build_lost_error(reason_of(error), transcript) from error
+                    raise self._build_lost_error(farewell or reason_of(error), transcript) from error
 
     def _ensure_logged_in(self, watchdog: Watchdog) -> None:
         """Open the connection unless it is open. The login does not count against the deadline of a script."""

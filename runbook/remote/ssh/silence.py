@@ -22,13 +22,18 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from runbook._util.hashing import sha256
-from runbook._util.wording import mentions
+from runbook._util.wording import list_subjects, mentions
 from runbook.errors import HostUnreachable
 
 VARIABLE = "RUNBOOK_SILENCES"
 """Environment variable with the directory that the processes of one command share."""
 PROBE_INTERVAL = 0.5
-"""Seconds between the end of one probe and the start of the next."""
+"""Seconds after the first probe until the next. They double up to LONGEST_INTERVAL: sshd may limit logins."""
+LONGEST_INTERVAL = 4.0
+FIRST_ANSWER = 1.0
+"""Seconds for which a process awaits its first probe. The host may have returned while no process was probing."""
+LIFETIME = 40.0
+"""Seconds for which a silence holds after its last probe."""
 
 Probe = Callable[[], bool]
 """Tries a host again, and returns whether it has answered."""
@@ -78,7 +83,7 @@ def remember(subject: str, silence: Silence, probe: Probe) -> None:
         return
     with suppress(OSError):  # as in `remembering`
         path.write_text(json.dumps(asdict(silence)))
-    _watch(path, probe)
+    _start_watcher(path, probe)
 
 
 def recall(subject: str, probe: Probe) -> Silence | None:
@@ -86,16 +91,17 @@ def recall(subject: str, probe: Probe) -> Silence | None:
     path = _find_path(subject)
     if path is None:
         return None
-    silence = _read(path)
-    if silence is not None:
-        _watch(path, probe)
-    return silence
+    if _read(path) is None:
+        return None
+    if watcher := _start_watcher(path, probe):
+        watcher.join(FIRST_ANSWER)
+    return _read(path)
 
 
 def is_remembered(subject: str) -> bool:
     """Return whether `subject` has a silence. Unlike `recall`, this starts no probe."""
     path = _find_path(subject)
-    return path is not None and path.exists()
+    return path is not None and _read(path) is not None
 
 
 def list_silent_hosts() -> set[str]:
@@ -103,9 +109,10 @@ def list_silent_hosts() -> set[str]:
     return {silence.host for silence in _read_all()}
 
 
-def mentions_silent_host(text: str) -> bool:
-    """Return whether a text, such as the evidence of a check, has the name or the address of a silent host."""
-    return any(mentions(text, (silence.host, silence.address)) for silence in _read_all())
+def blames_only_silent_hosts(text: str) -> bool:
+    """Return whether a text, such as the evidence of a check, names a silent host, and lists no problem of another."""
+    names = {name for silence in _read_all() for name in (silence.host, silence.address)}
+    return mentions(text, names) and list_subjects(text) <= names
 
 
 def _read_all() -> list[Silence]:
@@ -122,24 +129,32 @@ def _find_path(subject: str) -> Path | None:
 
 def _read(path: Path) -> Silence | None:
     try:
+        if time.time() - path.stat().st_mtime > LIFETIME:
+            return None
         return Silence(**json.loads(path.read_text()))
     except (OSError, ValueError):  # there is none, or another process is writing it
         return None
 
 
-def _watch(path: Path, probe: Probe) -> None:
-    """Start the thread that ends the silence in `path`, unless this process has one."""
+def _start_watcher(path: Path, probe: Probe) -> threading.Thread | None:
+    """Start and return the thread that ends the silence in `path`. Return None if this process has one already."""
     with _watching:
         if path in _watched:
-            return
+            return None
         _watched.add(path)
-    threading.Thread(target=_forget_at_answer, args=(path, probe), name="silent host", daemon=True).start()
+    watcher = threading.Thread(target=_forget_at_answer, args=(path, probe), name="silent host", daemon=True)
+    watcher.start()
+    return watcher
 
 
 def _forget_at_answer(path: Path, probe: Probe) -> None:
+    interval = PROBE_INTERVAL
     try:
         while path.exists() and not probe():
-            time.sleep(PROBE_INTERVAL)
+            with suppress(FileNotFoundError):  # another process has had an answer, or the command has ended
+                os.utime(path)
+            time.sleep(interval)
+            interval = min(2 * interval, LONGEST_INTERVAL)
     finally:  # also if the probe fails: a silence that nobody watches would never end
         with _watching:
             path.unlink(missing_ok=True)

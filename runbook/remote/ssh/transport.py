@@ -11,7 +11,7 @@ import weakref
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 
 import paramiko
 from cryptography.exceptions import InvalidTag, UnsupportedAlgorithm
@@ -142,6 +142,17 @@ class _OldCertificates(AuthHandler):
         return key_type
 
 
+class _Packetizer(paramiko.packet.Packetizer):
+    """Counts how often a keepalive message has been due since the last packet of the server."""
+
+    silent_rounds = 0
+
+    def read_message(self) -> tuple[int, paramiko.Message]:
+        received = super().read_message()
+        self.silent_rounds = 0
+        return received
+
+
 _PARAMIKO: Any = paramiko.Transport  # its types lack the tables
 
 
@@ -159,16 +170,15 @@ class Transport(paramiko.Transport):
     _preferred_pubkeys = (*dict.fromkeys((*_PARAMIKO._preferred_pubkeys, "ssh-rsa")),)
 
     farewell = ""
-    """The reason that the server gave for a disconnect."""
+    """The reason that the server gave for a disconnect, or for which it was given up."""
 
     certified = False
     """Whether an authority is known for the host, so that it is asked for a certificate before a plain key."""
 
     def __init__(self, sock: Any, **options: Any) -> None:
-        super().__init__(sock, **options)
+        super().__init__(sock, packetizer_class=_Packetizer, **options)
         self._requested = threading.local()
         self._refusals: dict[int, paramiko.ChannelException] = {}
-        self._unanswered = 0  # keepalive messages
 
     def keep_alive(self, interval: float, limit: float) -> None:
         """Ask an idle server for a sign of life, like OpenSSH's ServerAliveInterval. Give up after `limit` seconds.
@@ -180,36 +190,42 @@ class Transport(paramiko.Transport):
 
     def _send_keepalive(self, limit: float) -> None:
         """Runs in the thread of the connection, at most every IDLE seconds. An error there ends the connection."""
-        if self._unanswered * IDLE >= limit:
-            raise EOFError(f"no answer for {limit:g} s")
+        packetizer = cast(_Packetizer, self.packetizer)
+        if packetizer.silent_rounds * IDLE >= limit:
+            self.farewell = f"no answer for {limit:g} s"
+            raise EOFError(self.farewell)
+        packetizer.silent_rounds += 1
         message = paramiko.Message()
         message.add_byte(paramiko.common.cMSG_GLOBAL_REQUEST)
         message.add_string("keepalive@openssh.com")
         message.add_boolean(True)  # want reply
-        self._unanswered += 1
-        self._send_user_message(message)  # type: ignore[attr-defined]  # missing in its types
+        # This thread must not wait: it completes a key exchange itself, and a stuck upload holds the lock.
+        if self.clear_to_send.is_set() and self.clear_to_send_lock.acquire(blocking=False):
+            try:
+                packetizer.send_message(message)
+            finally:
+                self.clear_to_send_lock.release()
 
-    def _parse_request_failure(self, message: paramiko.Message) -> None:
-        """Note the answer to a keepalive message, which is the only global request that is sent."""
-        self._unanswered = 0
+    def open_channel(self, kind: str, *arguments: Any, **options: Any) -> paramiko.Channel:
+        """Open a channel. If the server refuses to forward, raise ChannelException with its own code and text.
 
-    _parse_request_success = _parse_request_failure
-
-    def forward(self, address: str, port: int, timeout: float) -> paramiko.Channel:
-        """Return a channel that the server has connected to a port.
-
-        Raises ChannelException with the server's own code and text. paramiko drops the text, and keeps one error for
-        all threads. Other errors are those of `open_channel`.
+        paramiko drops the text, and keeps one error for all threads.
         """
+        if kind != "direct-tcpip":
+            return super().open_channel(kind, *arguments, **options)
         self._requested.channel = None
         try:
-            return self.open_channel("direct-tcpip", (address, port), ("127.0.0.1", 0), timeout=timeout)
+            return super().open_channel(kind, *arguments, **options)
         except paramiko.SSHException as error:
             if (refusal := self._refusals.pop(self._requested.channel, None)) is not None:
                 raise refusal from None
             if isinstance(error, paramiko.ChannelException):  # that of another thread
                 raise EOFError("the connection ended") from None
             raise
+
+    def forward(self, address: str, port: int, timeout: float) -> paramiko.Channel:
+        """Return a channel that the server has connected to a port. Raises what `open_channel` does."""
+        return self.open_channel("direct-tcpip", (address, port), ("127.0.0.1", 0), timeout=timeout)
 
     def _next_channel(self) -> int:
         number: int = super()._next_channel()  # type: ignore[misc]  # missing in its types
@@ -218,6 +234,7 @@ class Transport(paramiko.Transport):
 
     def _parse_channel_open_failure(self, message: paramiko.Message) -> None:
         number, code, text = message.get_int(), message.get_int(), message.get_text()
+        text = text or paramiko.common.CONNECTION_FAILED_CODE.get(code, "no reason given")
         self._refusals[number] = paramiko.ChannelException(code, text)
         message.rewind()
         super()._parse_channel_open_failure(message)  # type: ignore[misc]  # missing in its types

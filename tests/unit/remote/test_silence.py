@@ -27,7 +27,8 @@ def fleet(tmp_path, monkeypatch):
     monkeypatch.setattr(session, "CONNECT_TIMEOUT", 0.5)
     monkeypatch.setattr(session, "SILENT_AFTER", 0.4)
     monkeypatch.setattr(silence, "PROBE_INTERVAL", 0.05)
-    with running(tmp_path, 1) as hosts, silence.remembering():
+    monkeypatch.setattr(silence, "FIRST_ANSWER", 0)
+    with running(tmp_path, 2) as hosts, silence.remembering():
         yield hosts
 
 
@@ -97,6 +98,32 @@ def test_a_refusal_is_no_silence(fleet, monkeypatch, fault):
     assert not silence.list_silent_hosts()
 
 
+def test_a_closed_port_behind_a_bastion_is_no_silence(fleet, monkeypatch):
+    monkeypatch.setattr(session, "SILENT_AFTER", 0)
+    monkeypatch.setattr(session, "CONNECT_TIMEOUT", 20)
+    fleet["node1"].stop()
+    gateway = {"address": fleet["node2"].address, "port": fleet["node2"].port, "key": "id"}
+    with fleet.session(gateway=gateway) as opened, pytest.raises(HostUnreachable, match="Connection refused"):
+        opened.connect()
+    assert not silence.list_silent_hosts()
+
+
+def test_a_silence_that_no_process_has_probed_lately_does_not_hold(fleet, monkeypatch):
+    monkeypatch.setattr(silence, "_start_watcher", lambda path, probe: None)  # as if its process had ended
+    remember("node1")
+    [path] = Path(os.environ[silence.VARIABLE]).iterdir()
+    os.utime(path, (0, 0))
+    assert not silence.list_silent_hosts()
+
+
+def test_a_new_process_first_asks_a_host_that_another_one_found_silent(fleet, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(silence, "_start_watcher", lambda path, probe: None)
+        remember("node1")
+    monkeypatch.setattr(silence, "FIRST_ANSWER", 30)
+    assert silence.recall("login", lambda: True) is None
+
+
 def test_a_script_on_a_host_that_falls_silent_ends_long_before_its_deadline(fleet, monkeypatch):
     monkeypatch.setattr(transport, "IDLE", 0.1)
     monkeypatch.setattr(connection, "KEEPALIVE", 0.05)
@@ -106,7 +133,8 @@ def test_a_script_on_a_host_that_falls_silent_ends_long_before_its_deadline(flee
         assert ask(opened, "sleep 3; echo slow").out == "slow\n"  # its sshd answers meanwhile
         [server] = fleet["node1"].transports
         monkeypatch.setitem(server._handler_table, 80, lambda message: None)  # SSH_MSG_GLOBAL_REQUEST
-        with pytest.raises(session.ConnectionLost):
+        assert ask(opened, "for n in 1 2 3 4 5 6; do echo; sleep 0.5; done").out == "\n" * 6  # output is an answer
+        with pytest.raises(session.ConnectionLost, match="no answer for 2 s"):
             ask(opened, "sleep 600", seconds=600)
 
 
@@ -158,6 +186,8 @@ def test_a_service_that_outlives_its_sshd_is_still_asked(member, monkeypatch):
         (Mode.VERIFY, "node3: not registered", 1),
         (Mode.VERIFY, "no answer from 192.0.2.3:2181", 1),
         (Mode.PLAN, "node3: not registered", 1),
+        (Mode.VERIFY, "node2, node3: not registered", 3),
+        (Mode.VERIFY, "node2: stopped; node3: no answer", 3),
         (Mode.VERIFY, "node30: not registered", 3),
         (Mode.APPLY, "node3: not back from its reboot", 3),
     ],

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
+from runbook._util.wording import list_subjects
 from runbook.records.journal import Entry
 
 
@@ -44,6 +47,11 @@ class Failure:
         """All hints, without those that another one contains."""
         hints = list(dict.fromkeys(filter(None, [self.hint, *self.error_hints])))
         return [hint for hint in hints if not any(hint in other for other in hints if other != hint)]
+
+    def list_blamed(self, hosts: Collection[str]) -> set[str]:
+        """Return those of the site's `hosts` on which it happened, or which its message names before a colon."""
+        named = {*self.hosts, *list_subjects(self.message), *re.findall(r"(\S+): ", self.message)}
+        return named.intersection(hosts)
 
     def absorb(self, other: Failure) -> None:
         """Add another occurrence of the same cause. The hint of a step is more precise than that of a check."""

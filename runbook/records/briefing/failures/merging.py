@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import mentions
+from runbook.errors import MAY_HAVE_CHANGED
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
@@ -43,8 +44,14 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
         cause = next((finding for finding in findings if _follows(failure, finding.hosts, addresses)), None)
         if cause is None:
             remaining.append(failure)
-        else:  # its own hint, such as to wait for an election, would mislead
-            cause.absorb(replace(failure, hint="", hosts=[], steps=[]))
+            continue
+        if mentions(failure.message, addresses.keys() - set(cause.hosts)):  # it may tell of a second trouble
+            cause.message += f"\n{failure.message}"
+        if MAY_HAVE_CHANGED in failure.message:
+            text = f"{', '.join(dict.fromkeys(failure.steps))}: {MAY_HAVE_CHANGED}"
+            cause.state += [(host, text) for host in dict.fromkeys(failure.hosts)]
+        # Its own hint, such as to wait for an election, would mislead.
+        cause.absorb(replace(failure, hint="", hosts=[], steps=[]))
     return remaining
 
 
@@ -52,8 +59,7 @@ def _follows(failure: Failure, dead: Sequence[str], addresses: Mapping[str, str]
     """Return whether a failed check, or a step without an answer, concerns dead hosts and blames no other."""
     if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
         return False
-    blamed = addresses.keys() & {*failure.hosts, *re.findall(r"(\S+): ", failure.message)}
-    if blamed:
+    if blamed := failure.list_blamed(addresses.keys()):
         return blamed <= set(dead)
     return mentions(failure.message, {*dead, *(addresses.get(host, host) for host in dead)})
 

@@ -217,7 +217,7 @@ def _with_findings(record: ShownRecord, failures: list[Failure], findings: Seque
     by_host = {host: cause for cause in reversed(causes) for host in cause.hosts}
     remaining = []
     for failure in failures:
-        blamed = hosts & {*failure.hosts, *re.findall(r"(\S+): ", failure.message)}
+        blamed = failure.list_blamed(hosts)
         if record.history.mode is Mode.VERIFY and failure.claims and blamed and blamed <= by_host.keys():
             for host in blamed:
                 by_host[host].absorb(Failure("", places=failure.places, claims=failure.claims))

@@ -118,6 +118,23 @@ def test_what_follows_from_a_dead_host_is_one_entry_and_other_failures_stay():
     assert sum(line.startswith("✗") for line in briefed(entries, verbose=True)) == 6
 
 
+def test_a_dead_host_hides_neither_a_change_that_was_cut_off_nor_the_trouble_of_another_host():
+    def check(name, evidence):
+        return {"event": "check", "name": name, "holds": False, "evidence": evidence}
+
+    dead = Finding("node3", "the host does not answer over SSH", "no TCP connection", "look", id="host.unreachable")
+    entries = section(
+        of_steps().explained(Findings("Docker", (dead,)), RERUN),
+        step("node3", "connection lost; the change may have been made", "unreachable"),
+        check("every slave is registered", "node2, node3: not registered"),
+        check("every member serves", "node1 is standalone; node3: no answer"),
+    )
+    lines = briefed(entries)
+    assert "✗ node2, node3: not registered (section 5.1)" in lines
+    assert "  node1 is standalone; node3: no answer" in lines
+    assert "  node3: service: the change may have been made" in lines
+
+
 def refused_gate(item, plan="p"):
     gate = {"event": "gate", "name": "drop", "answer": "refused", "plan": plan, "table": [{"item": item}]}
     error = GateRefused("not approved").with_parts("not approved", gate="drop")

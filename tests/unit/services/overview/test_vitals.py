@@ -176,7 +176,9 @@ def test_the_row_of_the_hosts_has_no_tick_if_one_was_not_read():
     assert (row.state, row.summary, row.is_unwell) == ("unknown", "2 read over SSH; not read: node3", False)
 
 
-@pytest.mark.parametrize(("listed_as", "state"), [("active", "warning"), ("inactive", "warning"), ("not registered", "ok")])
+@pytest.mark.parametrize(
+    ("listed_as", "state"), [("active", "warning"), ("inactive", "warning"), ("not registered", "ok")]
+)
 def test_the_apps_have_no_tick_while_mesos_counts_the_tasks_of_a_dead_host(listed_as, state):
     slaves = PartStatus("slaves", Severity.OK, "", {"node3": listed_as})
     apps = PartStatus("apps", Severity.OK, "8 of 8 tasks", {})
