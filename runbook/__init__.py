@@ -6,7 +6,7 @@
         for result in hosts.apply([File("/etc/motd", "hello\\n")]):
             print(result.host, result.summary)
 
-To read the code, begin with the map in docs/architecture.md.
+To read the code, begin with the path of one apply in docs/architecture.md.
 
 The names here are the interface for steps, chapters and operations of your own (docs/how-to/add-a-step.md). Each is
 imported when it is first used: `import runbook` loads nothing else, and affects no other package.

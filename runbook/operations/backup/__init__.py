@@ -9,4 +9,8 @@
 - `selection`: what a run is limited to.
 - `addresses`: the addresses of the hosts when the backup was made, and now.
 - Each other module or package is a part, or serves one.
+
+MySQL's clients may write during a restore. So that part compares again under its own locks, and gets a new plan or a
+new copy from the run (`Clearance`). Before and after each change, the run updates its entry in the store and its
+`standing` in the journal, so both hold however it ends. `UndoOrder` derives the way back from the entries of all runs.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -111,3 +112,22 @@ def test_the_modules_that_contributors_are_sent_to_exist() -> None:
     modules = [str(path) for top in ("runbook", "rehearsal", "tests", "docs") for path in (ROOT / top).rglob("*.py")]
     assert len(named) > 50
     assert [path for path in sorted(named) if not any(module.endswith(f"/{path}") for module in modules)] == []
+
+
+def defined_names(module: Path) -> set[str]:
+    """Return the functions and classes of a module, and its methods as `Class.method`. An alias does not count."""
+    names = set()
+    for node in ast.parse(module.read_text("utf-8")).body:
+        if isinstance(node, ast.FunctionDef | ast.ClassDef):
+            names.add(node.name)
+        if isinstance(node, ast.ClassDef):
+            names |= {f"{node.name}.{member.name}" for member in node.body if isinstance(member, ast.FunctionDef)}
+    return names
+
+
+def test_the_path_of_one_apply_names_functions_that_their_files_define() -> None:
+    stages = re.findall(r"(?m)^\| \d+\. .* \| (.*) \|$", (ROOT / "docs/architecture.md").read_text("utf-8"))
+    assert len(stages) > 10
+    for place in "; ".join(stages).split("; "):
+        name, path = re.findall(r"`(.+?)`", place)
+        assert name in defined_names(ROOT / "runbook" / path), place
