@@ -96,8 +96,6 @@ class HeldEvents:
             self._events.append(event)
             return True
 
-    takes = hold  # the released name
-
     def release(self) -> None:
         """Send the queued events in their order, and stop queueing. Raises what an observer raises."""
         with self._lock:

@@ -105,7 +105,11 @@ class SectionLog:
         return list(dict.fromkeys(section.name for section in due))
 
     def _start_section(self, section: SectionHistory) -> None:
-        """Make `section` the running one, and emit `section_started`. A rerun of a section closes the fact cache."""
+        """Make `section` the running one, and emit `section_started`.
+
+        A rerun closes the fact cache. It has the number of an earlier run, and the same `call`: a hash of the
+        section's method and its arguments.
+        """
         is_rerun = any(earlier.number == section.number and earlier.call == section.call for earlier in self.started)
         if is_rerun:
             cache.close()

@@ -124,10 +124,12 @@ class _FileStep(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
+        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
     def reads(self) -> frozenset[str]:
+        """The paths that determine the plan. If an earlier step changes one, this step is planned again."""
         return frozenset({self.path})
 
     @property
@@ -226,6 +228,7 @@ class File(_FileStep):
 
     @property
     def _file(self) -> FileText | PathStatus:
+        """The fact that describes the file. For a secret, it leaves the content on the host."""
         return PathStatus(self.path) if self.secret else FileText(self.path)
 
     @property
@@ -235,6 +238,7 @@ class File(_FileStep):
         return super().needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that gives the file its content, mode and owner; None if nothing differs."""
         if self._is_kept_link(host, lambda _: self._bytes):
             return None
         present = self.present(host)
@@ -303,7 +307,7 @@ class EditedFile(_FileStep):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change that creates or edits the file, or corrects its SELinux label; None if nothing differs.
 
-        Raises StepFailed if the file is, or would be, larger than `CONTENT_CAP`.
+        Raises StepFailed as `present` does, and if the file is, or would be, larger than `CONTENT_CAP`.
         """
         if self._is_kept_link(host, self._edited):
             return None
@@ -391,7 +395,7 @@ put_away() {{
 
 
 def put_away(*paths: str) -> str:
-    """Return the sh text that removes files after copying them to the record's backup on the host."""
+    """Return the sh text that removes files. It first copies each to the record's backup, unless that has it."""
     return _PUT_AWAY.format(state=state_path(), fsync=FSYNC) + "".join(
         f"{MAIN}put_away {quote(path)}\n" for path in paths
     )
@@ -408,6 +412,7 @@ class Absent(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
+        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
@@ -446,6 +451,7 @@ class Directory(FactStateStep):
 
     @property
     def touches(self) -> frozenset[str]:
+        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
@@ -475,6 +481,7 @@ class Directory(FactStateStep):
         return compare_values(_extract_attributes(present, desired), desired)
 
     def rewrites(self, change: Change) -> Sequence[str]:
+        """Return the files of which the host must keep a copy for a rollback: none, since no file is written."""
         return ()
 
     def script(self, change: Change) -> str:

@@ -146,6 +146,7 @@ class _ServiceBase(FactStateStep, DaemonStep, Restartable):
         return change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the claims that must hold just before the change: those of `guard`, if there is one."""
         return self.guard(host, change) if self.guard else ()
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:
@@ -161,7 +162,10 @@ class _ServiceBase(FactStateStep, DaemonStep, Restartable):
         return drift_by_time(host.need(PathStatus(path)).modified, is_costly=False)
 
     def reviewed(self, change: Change) -> Sequence[str]:
-        # The diff lists the reasons for a restart, of which a plan cannot know those that earlier sections will cause.
+        """Return the texts that a reviewed plan must have shown for it to approve this change: none.
+
+        The diff lists the reasons for a restart, of which a plan cannot know those that earlier sections will cause.
+        """
         return ()
 
 
@@ -216,10 +220,12 @@ class Service(_ServiceBase):
 
     @property
     def reads(self) -> frozenset[str]:
+        """The paths that determine the plan. If an earlier step changes a unit file, this one is planned again."""
         return frozenset(self._unit_paths)
 
     @property
     def activates(self) -> frozenset[str]:
+        """The paths whose content a start or restart puts into effect."""
         return frozenset(self.restart_if_newer)
 
     @property
@@ -382,6 +388,7 @@ class Service(_ServiceBase):
 
     @property
     def keeps_running(self) -> bool:
+        """Whether the desired state is a running daemon. Only then can the engine roll back a restart."""
         return self.running
 
     @property
@@ -551,10 +558,12 @@ class CommandService(_ServiceBase):
         return f"service {self.name}"
 
     def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+        """Return the cluster's roles whose daemon this step names without having its guards. The engine adds those."""
         return () if self.has_guards else roles_of_names(self.name, self.process)
 
     @property
     def activates(self) -> frozenset[str]:
+        """The paths whose content a start or restart puts into effect."""
         return frozenset(self.restart_if_newer)
 
     @property
@@ -601,6 +610,7 @@ class CommandService(_ServiceBase):
 
     @property
     def keeps_running(self) -> bool:
+        """Whether the desired state is a running daemon. Only then can the engine roll back a restart."""
         return self.running
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:

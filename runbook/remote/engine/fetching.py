@@ -13,7 +13,7 @@ from functools import partial
 from itertools import takewhile
 
 from runbook._util.wording import first
-from runbook.errors import HostUnreachable, RunbookError
+from runbook.errors import RunbookError
 from runbook.facts.cache import cache
 from runbook.facts.fact import AnyFact, Fetched, Unknown
 from runbook.facts.host import FactBatch, HostFacts
@@ -89,7 +89,7 @@ def _fetch_after_hung_script(
     hung, *later = batches[len(results) :]
     try:
         session.execute([], time.monotonic() + GRACE)
-    except HostUnreachable as error:  # the whole host fell silent: its program is not to blame
+    except RunbookError as error:  # the whole host fails: its program is not to blame
         return results | dict.fromkeys((hung, *later), Unknown(error.message, error))
     results[hung] = hung.hung
     if later:

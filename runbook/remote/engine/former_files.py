@@ -11,7 +11,8 @@ that the file's directory had then.
 
 The signatures stay on the host, because the hash of a short file can reveal a password in it.
 
-*Drift* is content of a file that its running daemon has never loaded. A rollback avoids restoring it.
+*Drift* is content of a file that its running daemon has never loaded. After a failed restart, a rollback does not
+restore drift whose activation would need approval.
 """
 
 from __future__ import annotations
@@ -195,10 +196,12 @@ class FormerFile(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
+        """The paths that a change of this step alters: only the file that it restores."""
         return frozenset({self.kept.path})
 
     @property
     def reads(self) -> frozenset[str]:
+        """The paths that determine the plan: only the file that this step restores."""
         return self.touches
 
     @property

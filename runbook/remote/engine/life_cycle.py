@@ -319,6 +319,3 @@ def why_irreversible(restart: Change, of_files: Iterable[str]) -> str:
     if restart.irreversible or restart.keeps_former:
         return restart.irreversible
     return next(filter(None, of_files), "")
-
-
-obstacle = why_irreversible  # the released name

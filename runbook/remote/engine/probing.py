@@ -80,6 +80,7 @@ def planning_on(host: HostFacts) -> Iterator[None]:
 
 @contextmanager
 def _as_state(host: HostFacts) -> Iterator[ProbedState]:
+    """Yield the probed state of `host`, through which a step reaches its facts during the `with` block."""
     with planning_on(host):
         yield ProbedState(host.probe_output, host)
 

@@ -63,7 +63,7 @@ class RestartVerdict(Enum):
     RUNNING = auto()
     """A new instance runs. It is rolled back only if it shares a new file with a daemon that has failed."""
     LEFT_ALONE = auto()
-    """It has not failed, and is foreign or cannot be rolled back."""
+    """It has not failed, and is foreign, cannot be rolled back, or is down after its start was refused."""
 
 
 def choose_criterion(restart: OpenRestart, seen: RestartEvidence) -> FailureCriterion:
@@ -99,7 +99,7 @@ def judge_restart(restart: OpenRestart, seen: RestartEvidence, *, is_criterion_m
         return RestartVerdict.NOT_RESTARTED
     if seen.is_foreign and (seen.has_failed_wait or seen.has_failed_script):
         return RestartVerdict.UNPROVEN
-    if not seen.is_foreign and restart.is_revocable:
+    if seen.instance and not seen.is_foreign and restart.is_revocable:
         return RestartVerdict.RUNNING
     return RestartVerdict.LEFT_ALONE
 

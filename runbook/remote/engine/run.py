@@ -327,13 +327,6 @@ class HostRun:
         self.refused_steps.update(labels)
         self.skip(f"gate '{gate}' was not approved", [step for step in self.steps if step.label in labels])
 
-    # the released names
-    is_in_turn = has_begun_daemon_change
-    read_note = read_state_file
-    guarded = call_and_record_errors
-    look = probe_and_plan
-    act = apply_wave
-
     # reading the host
 
     def _update_steps(self, steps: Sequence[Step] | None) -> None:

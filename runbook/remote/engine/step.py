@@ -149,6 +149,7 @@ class StateStep(Step):
         """
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Return the change that removes the differences which `compare` finds; None if there are none."""
         return self._plan_differences(self.compare(state, pending))
 
     def _plan_differences(self, compared: Differences) -> Change | None:

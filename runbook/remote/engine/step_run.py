@@ -193,9 +193,3 @@ class StepRun:
         if self.output and self.attempted:
             result = replace(result, output=self.output, attempted=self.attempted.diff)
         self.result = replace(result, executions=tuple(self.executions)).record()
-
-    # the released names
-    pieces = begin_change
-    sending = record_sending
-    failure = take_failure
-    objection = replan_to_confirm

@@ -34,6 +34,8 @@ def seen(instance: str, *flags: str) -> RestartEvidence:
         (RESTART, seen("old", "has_failed_script"), FailureCriterion.ALWAYS),
         (RESTART, seen("old", "has_failed_wait"), FailureCriterion.NEVER),
         (RESTART, seen(""), FailureCriterion.ALWAYS),
+        (RESTART, seen("", "is_refused"), FailureCriterion.ALWAYS),
+        (replace(RESTART, has_begun=False), seen("", "is_refused"), FailureCriterion.NEVER),
         (RESTART, seen("new", "has_failed_wait"), FailureCriterion.IF_UNHEALTHY),
         (RESTART, seen("new", "has_failed_step"), FailureCriterion.IF_STILL_UNHEALTHY_AFTER_WAIT),
         (FIRST_START, seen(""), FailureCriterion.NEVER),
@@ -57,6 +59,7 @@ def test_the_criterion_of_a_failure(
     [
         (RESTART, seen("old"), RestartVerdict.NOT_RESTARTED),
         (RESTART, seen("new"), RestartVerdict.RUNNING),
+        (RESTART, seen("", "is_refused"), RestartVerdict.LEFT_ALONE),
         (FIRST_START, seen("new"), RestartVerdict.LEFT_ALONE),
         (RESTART, seen("new", "is_foreign"), RestartVerdict.LEFT_ALONE),
         (RESTART, seen("new", "is_foreign", "has_failed_wait"), RestartVerdict.UNPROVEN),

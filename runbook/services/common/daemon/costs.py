@@ -405,7 +405,3 @@ def add_foreign_gate(change: Change, foreign: Iterable[object], consequence: str
 def listing_foreign(change: Change, foreign: Iterable[object]) -> Change:
     """Return a copy of `change` with a line in its diff for each of the `foreign` settings. It adds no gate."""
     return replace(change, diff=change.diff + "".join(f"+foreign {setting}\n" for setting in foreign))
-
-
-costed = add_cost_gates  # the released name
-activating = add_foreign_gate  # the released name

@@ -1,6 +1,6 @@
 """Decide whether a Mesos master, a slave or Marathon restarts, and which approvals (*gates*) that restart needs.
 
-1. `find_restart_reasons` decides whether it restarts.
+1. `find_restart_reasons` decides whether it restarts. Marathon's step adds two reasons of its own.
 2. `add_restart_gates` adds the gates for foreign flags that the restart activates, and for settings that it drops.
 3. `settings_to_activate` selects the changed settings that the table in `costs.py` judges.
 
@@ -29,7 +29,7 @@ from runbook.services.common.daemon.zk_url import ZkUrl
 
 @dataclass(frozen=True)
 class RestartReasons:
-    """Why a running daemon must be restarted. If all three fields are empty, it keeps running."""
+    """Why a running daemon must be restarted. All three fields are empty if nothing here calls for that."""
 
     files: tuple[str, ...] = ()
     """The watched files that are newer than the process, or that this run will change."""
@@ -192,6 +192,3 @@ def loses(flags: Flags, name: str) -> bool:
     if old is None or new is None:
         return True
     return old.path != new.path or set(old.members).isdisjoint(new.members)  # members may join and leave
-
-
-guarded = add_restart_gates  # the released name

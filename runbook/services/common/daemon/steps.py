@@ -61,6 +61,7 @@ class _StartBlock(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
+        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
@@ -68,7 +69,8 @@ class _StartBlock(FactStep):
         return (PathStatus(self.path),)
 
     def rewrites(self, change: Change) -> Sequence[str]:
-        return ()  # a rollback must not block the start again
+        """Return the files that a rollback would restore: none, because it must not block the start again."""
+        return ()
 
     def exists_on(self, host: HostFacts) -> bool:
         """Return whether the host has the drop-in. Raises FactUnknown."""
@@ -125,6 +127,7 @@ class AllowUnitStart(_StartBlock):
         return f"allow start of {self.unit}"
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that removes the drop-in which blocks the start; None if there is no such file."""
         if not self.exists_on(host):
             return None
         return Change("remove the drop-in", f"-{self.path}\n")

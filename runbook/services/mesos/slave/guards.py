@@ -91,6 +91,3 @@ class SlaveGuard:
         if self.observe is not None:
             self.observe(forecast)  # these are the tasks that must still run after the restart
         return CheckOutcome(True, "no known setting differs from its registration")
-
-
-led = leader_precondition  # the released name

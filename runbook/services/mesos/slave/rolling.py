@@ -243,6 +243,3 @@ class RollingSlaves:
             host.apply([File(ENDED_TASKS, lost)], name=name)
         elif before.has_destroyed and not ended:
             host.apply([Absent(ENDED_TASKS)], name=name)
-
-
-destroying = restarts_end_tasks  # the released name

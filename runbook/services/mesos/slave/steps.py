@@ -167,6 +167,3 @@ def _add_gate_unless_reset(service: Service, forecast: Forecast, destructive: bo
     if forecast.restarts:  # under a new id it recovers no task, so what earlier restarts did is irrelevant
         return add_task_gate(service, forecast)
     return service
-
-
-gated = add_task_gate  # the released name
