@@ -139,6 +139,7 @@ class _FileStep(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (self._file, WrongLabel(self.path))
 
     def present(self, host: HostFacts) -> HostFile | None:
@@ -233,6 +234,7 @@ class File(_FileStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         if self.secret:
             return (*super().needed_facts, FileDigest(self.path))
         return super().needed_facts
@@ -421,6 +423,7 @@ class Absent(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (PathStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -433,6 +436,7 @@ class Absent(FactStep):
         return Change("remove", f"-{self.path} (a backup is kept)\n")
 
     def script(self, change: Change) -> str:
+        """Return the sh text that removes the file, after copying it to the backup. The engine runs it."""
         return f"set -e\n{put_away(self.path)}"
 
 
@@ -460,6 +464,7 @@ class Directory(FactStateStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (PathStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -485,6 +490,7 @@ class Directory(FactStateStep):
         return ()
 
     def script(self, change: Change) -> str:
+        """Return the sh text that creates the directory, and sets its owner and mode. The engine runs it."""
         path = quote(self.path)
         mode, owner = _format_mode_and_owner(self, change)
         mode = mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))

@@ -230,6 +230,7 @@ class Service(_ServiceBase):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (Unit(self.name), *file_times(self.restart_if_newer))
 
     def unit_on(self, host: HostFacts) -> UnitState:
@@ -393,6 +394,7 @@ class Service(_ServiceBase):
 
     @property
     def _gate_request(self) -> GateRequest:
+        """The approval that this step asks for: its gate, and the consequence that the operator is shown."""
         return GateRequest(self.gate or "", self.consequence)
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
@@ -573,6 +575,7 @@ class CommandService(_ServiceBase):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (FileText(self.pid_file), *file_times(self.restart_if_newer))
 
     def process_on(self, host: HostFacts) -> ProcessDetails | None:

@@ -61,12 +61,15 @@ class FactStep(Step):
     # The same three in the terms of `Step`; see `probing.py`.
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Return what `plan_on` returns for the host from which `state` was read."""
         return self.plan_on(host_of(state), pending)
 
     def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
+        """Return what `plan_ahead_on` returns for the host from which `state` was read."""
         return self.plan_ahead_on(host_of(state), pending)
 
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        """Return what `unguarded_roles_on` returns for the host from which `state` was read."""
         return self.unguarded_roles_on(site, host_of(state))
 
 
@@ -88,4 +91,5 @@ class FactStateStep(FactStep, StateStep):
         return self._plan_differences(compare_step(self, host, pending))
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        """Return what `compare_on` returns for the host from which `state` was read."""
         return self.compare_on(host_of(state), pending)

@@ -148,7 +148,7 @@ def keeping(files: Sequence[KeptFile], script: str) -> str:
     """Return `script`, wrapped so that it can be rolled back. Nothing is run here.
 
     The result first saves a copy and the signature of each of the `files`. It then runs `script`, saves the new
-    signatures even if that fails, and exits with its status.
+    signatures even if that fails, and exits with its status. Only regular files up to 16 MiB are copied.
     """
     if not files:
         return script
@@ -206,6 +206,7 @@ class FormerFile(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         notes = FileText(self._locate_saved_file("before")), FileText(self._locate_saved_file("after"))
         return (
             *notes,

@@ -96,6 +96,7 @@ class ScriptRunner:
 
     @property
     def _deadline(self) -> float:
+        """The time on the monotonic clock by which a script that starts now must end."""
         return time.monotonic() + self.seconds
 
     def _find_label(self, key: str) -> str:

@@ -320,13 +320,16 @@ def _build_request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
 
 
 def _summarize_cost(changes: Sequence[_GatedChange]) -> GateCost | None:
-    """Return which tasks these changes affect, with apps in place of the ids of tasks; None if they list no task."""
+    """Return the short form of what these changes cost, for the question at their gate; None if they list no task.
+
+    A consequence may quote long lists of tasks (its `listings`). These are cut from its text, and counted by app.
+    """
     rows, tasks = [], []
     for item in changes:
         consequence, listed = without_listings(item.consequence, item.listings)
         rows.append({"host": item.host, "step": item.label, "consequence": consequence})
         tasks += [replace(task, host=item.host) for task in listed]
-    return GateCost.of("", rows, tasks) if tasks else None
+    return GateCost.of(question="", rows=rows, tasks=tasks) if tasks else None
 
 
 def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:

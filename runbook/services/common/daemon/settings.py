@@ -53,6 +53,7 @@ class JsonSetting(Setting):
 
     @property
     def meaning(self) -> object:
+        """The value by which two settings are compared: the decoded JSON, so that its spelling does not count."""
         return self.data
 
 

@@ -66,6 +66,7 @@ class _StartBlock(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (PathStatus(self.path),)
 
     def rewrites(self, change: Change) -> Sequence[str]:
@@ -89,6 +90,7 @@ class BlockUnitStart(_StartBlock):
 
     @property
     def _content(self) -> bytes:
+        """The systemd drop-in, whose condition fails for as long as the drop-in itself exists."""
         return (
             f"# {self.unit} is installed and not configured yet. The runbook removes this file before it starts it;\n"
             "# to do without the runbook, configure it, remove this file and run `systemctl daemon-reload`.\n"
@@ -97,6 +99,7 @@ class BlockUnitStart(_StartBlock):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (*super().needed_facts, InstalledPackage(self.package))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -161,6 +164,7 @@ class PackagedDaemon(Service):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (*super().needed_facts, InstalledPackage(self.package), Clock())
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -235,6 +239,7 @@ class ConfiguredDaemon(PackagedDaemon):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that the engine fetches from the host before it plans this step."""
         return (*super().needed_facts, *self.flags.needed_facts)
 
     @property

@@ -14,7 +14,7 @@ functions only return edits and steps; none changes a host. A value of None mean
 | the setting | is |
 | --- | --- |
 | has the desired value, in any place or spelling | left alone, so that nothing restarts |
-| is computed in a file of variables | left alone if the process has that value, or it is an address or a name |
+| is computed in a file of variables | left alone if the process has that value, or shows none for its address or name |
 | is set nowhere | written to its home, or to the runbook's drop-in if the unit bypasses the package's script |
 | differs in the file of a flag, or in a plain file of variables that only this daemon reads | changed there |
 | differs in another place | overridden from its home or that drop-in; if that is impossible, refused with the place |
@@ -249,12 +249,16 @@ def _plan_own_change(name: str, value: str, current: ConfiguredFlag, flags: Flag
 
 
 def _may_stay_computed(name: str, value: str, flags: Flags) -> bool:
-    """Return whether a value that a script computes may stay: it gives the desired result, or is an address or name."""
+    """Return whether a setting that a start script computes may stay as it is, instead of being set to `value`.
+
+    It may if the running process has that value. If the process shows none, only the settings that the daemon can
+    detect by itself may stay, such as its address and host name.
+    """
     if not flags.is_computed(name):
         return False
     running = flags.running_value(name)
     if running is None:
-        return name in flags.source.detected  # the daemon finds this value by itself
+        return name in flags.source.detected
     return _is_same_value(name, running, value, flags)
 
 
