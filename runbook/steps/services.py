@@ -627,7 +627,7 @@ class CommandService(_ServiceBase):
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Return the start or restart that runs the daemon as the `former` one ran, such as under the same user."""
-        # The script takes these variables from the process, which is no longer the former one.
+        # The script would take these variables from the running process, so pass it those of the former one.
         variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items()).encode()
         if self.read_daemon(host).instance:
             return Change("restart", content=variables, actions=("stop", "start"))

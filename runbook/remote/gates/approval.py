@@ -112,6 +112,8 @@ class Approval:
 
         `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. For
         `covers`, `diffs` and `cost` see `GateRequest`. Raises GateRefused if the gate is not approved.
+
+        It first empties the cache of facts. If the section has used a cached one, FreshFactsNeeded makes it run again.
         """
         require_fresh_facts()
         request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))

@@ -305,14 +305,16 @@ class Flags:
 def is_computed_again(flags: Flags, flag: ConfiguredFlag) -> bool:
     """Return whether the next start would compute the same value for `flag` as the start of the running process.
 
-    That is assumed if neither the file that sets it, nor a file that this one mentions, has changed since.
+    If a start script computes it in a file of variables, that is assumed while neither this file nor one that it
+    mentions has changed. Otherwise, no file of the start may have changed.
     """
     launch = flags.launch
     if not (flags.uses_script and flag.path in flags.source.defaults):
         return launch.unchanged
     text = launch.files.get(flag.path, "")
     inputs = {flag.path, *(path for path in launch.files if path in text)}
-    if not re.search(rf"\b{flag.variable}=.*{ZK_FILE}", text):  # the package's own line names it for the URL alone
+    # The package's file of variables always mentions ZK_FILE. That is an input only if this flag's line reads it.
+    if not re.search(rf"\b{flag.variable}=.*{ZK_FILE}", text):
         inputs.discard(ZK_FILE)
     return inputs.isdisjoint(launch.newer)
 
