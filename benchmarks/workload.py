@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from paramiko import Channel
-
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
 from runbook.remote import hosts
 from runbook.remote.engine.step import Step
 from runbook.remote.ssh import session, state_directory
+from runbook.remote.ssh.heartbeat import Watchdog
 from runbook.remote.ssh.shell import quote
 from runbook.steps import File, Package, Service
 
@@ -38,9 +37,9 @@ def keep_state_in(fleet: Fleet) -> None:
     """
 
     class SessionWithOwnState(session.SshSession):
-        def _converse(self, channel: Channel, script: str, *others: Any) -> int:
+        def _run_on_channel(self, watchdog: Watchdog, script: str, *others: Any) -> int:
             directory = quote(fleet.root(self.login.address))
-            return super()._converse(channel, f"cd {directory} || exit\n{script}", *others)
+            return super()._run_on_channel(watchdog, f"cd {directory} || exit\n{script}", *others)
 
     state_directory.STATE_DIR = "state"
     hosts.SshSession = SessionWithOwnState  # type: ignore[attr-defined]

@@ -117,7 +117,7 @@ class Approval:
         """
         require_fresh_facts()
         request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
-        answer = self._obtain_answer(request)
+        answer = self._answer(request)
         second, problem = None, None
         if answer.approved and any(map(self.needs_two, request.gates)):
             try:
@@ -212,7 +212,7 @@ class Approval:
             return request
         return replace(request, cost=request.shown_cost.among(self.count_tasks()))
 
-    def _obtain_answer(self, request: GateRequest) -> GateAnswer:
+    def _answer(self, request: GateRequest) -> GateAnswer:
         """Return the first answer that counts, and wait for a person if none was given in advance.
 
         The order is `--yes`, `consent`, the approvals in the parameters, a person in the notebook, and a person at the

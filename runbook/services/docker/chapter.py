@@ -205,11 +205,12 @@ class DockerHosts(ChapterWithApps):
     @section("5.3 log", "They print the time")
     def times(self) -> CheckResult:
         """5.3, check: each container of the app prints the time, as in the document."""
-        return self._check_app(
-            f"every container of {self._name} prints the time",
-            lambda: checks.print_time(self._instances, self._last_lines(self._tasks())),
-            deadline=45.0,
-        )
+
+        def probe() -> CheckOutcome:
+            tasks = self._tasks()
+            return checks.print_time(self._instances, self._last_lines(tasks), tasks)
+
+        return self._check_app(f"every container of {self._name} prints the time", probe, deadline=45.0)
 
     @section(OWN_APPS, TITLE)
     def own_apps(self) -> ApplyResult:

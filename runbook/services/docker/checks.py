@@ -228,12 +228,19 @@ def in_containers(instances: int, tasks: Sequence[MarathonTask], containers: Seq
     return CheckOutcome(up == instances == len(tasks), text, table, hint, evaluated=bool(tasks))
 
 
-def print_time(instances: int, logs: Mapping[ContainerRecord, str]) -> CheckOutcome:
-    """Check that each of `instances` containers prints the time; `logs` are their last lines (`client.last_lines`)."""
+def print_time(instances: int, logs: Mapping[ContainerRecord, str], tasks: Sequence[MarathonTask] = ()) -> CheckOutcome:
+    """Check that each of `instances` containers prints the time; `logs` are their last lines (`client.last_lines`).
+
+    The text names the hosts of those `tasks` whose log is missing.
+    """
     silent = [f"{container.id[:12]} on {container.host}" for container, log in logs.items() if not re.search(TIME, log)]
     if silent:
         text = f"no time in the log of {', '.join(silent)}"
     else:
         text = f"{len(logs)} of {instances} containers run and print the time"
     holds = not silent and len(logs) >= instances
+    read = {container.task for container in logs}
+    unread = sorted({task.host for task in tasks if task.id not in read})
+    if unread and not holds:
+        text += f"; no log from {', '.join(unread)}"
     return CheckOutcome(holds, text, logs_frame(logs), "read the whole log: docker logs ID", evaluated=bool(logs))

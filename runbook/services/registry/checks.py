@@ -33,6 +33,7 @@ from runbook.remote.results import StepResult
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.routes import route_note
 from runbook.remote.ssh.shell import MAIN, decoded, heredoc, quote
+from runbook.remote.ssh.silence import list_silent_hosts
 from runbook.secrets import mask
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
@@ -115,8 +116,14 @@ def answers(site: Site, certificate: Certificate | None) -> CheckOutcome:
 
 
 def reached(hosts: Hosts) -> CheckOutcome:
-    """Check that Docker on every host reaches and trusts the registry, by pulling an image that does not exist."""
+    """Check that Docker on every host reaches and trusts the registry, by pulling an image that does not exist.
+
+    Raises ServiceError if the registry's host is silent and the registry does not answer either.
+    """
     site, address = hosts.site, hosts.site.registry_address or ""
+    if any(host.name in list_silent_hosts() for host in site.having("registry")):
+        with Registry.of(site) as registry:
+            registry.ping()  # fails at once on a dead host, for which each Docker would wait
     script = _docker_commands(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
     rows, failed, hints, evaluated = [], [], dict[str, None](), False
     hint: str | None

@@ -22,7 +22,7 @@ from runbook.errors import AuthenticationRefused, HostUnreachable
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.containers import ContainerDetails, InspectedContainer
 from runbook.facts.disks import Disk, DiskSpace, LargeFiles, QuickUsage
-from runbook.facts.logs import JournalLines, LogEnd, LogLines
+from runbook.facts.logs import JournalLines, JournalMatches, LogEnd, LogLines
 from runbook.facts.names import NameAddresses
 from runbook.facts.system import BOOT_ID, ClockReading, HostPlatform
 from runbook.findings import Finding, Severity
@@ -58,7 +58,7 @@ def machine(used: int = 40_000_000, logs: int | None = 500_000, boot: str = "b1"
     host = with_system(running_docker(), names=NAMES)
     host = replace(host, clock=ClockReading(NOW, uptime)).write(BOOT_ID.path, f"{boot}\n")
     host.given |= {Disk: space(used, 100_000_000 - used), QuickUsage("/var/log"): logs and logs * 1024}
-    host.given[JournalLines] = LogLines(())
+    host.given |= {JournalLines: LogLines(()), JournalMatches: LogLines(())}
     return host.write("/proc/meminfo", "MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 500 kB\nCached: 1 kB\n")
 
 

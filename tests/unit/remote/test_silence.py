@@ -11,13 +11,15 @@ from pathlib import Path
 import pytest
 
 from runbook._util.concurrency import poll
-from runbook.errors import HostUnreachable
+from runbook.errors import HostUnreachable, ServiceError
 from runbook.remote import checks
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence, listening
 from runbook.remote.ssh import connection, dead_hosts, routes, session, silence, transport
 from runbook.remote.ssh.login import Login
+from runbook.services.registry.checks import reached
 from runbook.site import Site
 from tests.support.hosts.loopback import ask, running
 
@@ -165,6 +167,16 @@ def test_clients_of_a_frozen_host_fail_at_once_and_learn_nothing(member):
     assert listening("127.0.0.1", port) is Presence.UNKNOWN
     with pytest.raises(OSError, match="node1 does not answer"):
         routes.open_connection("127.0.0.1", port, 600)
+
+
+def test_no_docker_is_sent_to_the_registry_of_a_dead_host(member):
+    site, server = member
+    host = site.hosts[0].model_copy(update={"roles": ("zookeeper", "registry", "docker")})
+    registry = site.registry.model_copy(update={"port": server.getsockname()[1]})
+    site = site.model_copy(update={"hosts": (host,), "registry": registry})
+    remember("node1", subject=str(Login.of(host)))
+    with Hosts.of(site) as hosts, pytest.raises(ServiceError, match="node1 does not answer"):
+        reached(hosts)
 
 
 def test_a_service_that_outlives_its_sshd_is_still_asked(member, monkeypatch):

@@ -119,5 +119,6 @@ def test_every_container_must_print_the_time() -> None:
     assert print_time(1, first).holds
     assert print_time(2, logs).text == "no time in the log of bbb on node2"
     assert print_time(2, first).text == "1 of 2 containers run and print the time"
+    assert print_time(2, first, APP).text == "1 of 2 containers run and print the time; no log from node2"
     assert not print_time(2, first).holds
     assert not print_time(2, {}).evaluated
