@@ -61,7 +61,10 @@ def _follows(failure: Failure, dead: Sequence[str], addresses: Mapping[str, str]
         return False
     if blamed := failure.list_blamed(addresses.keys()):
         return blamed <= set(dead)
-    return mentions(failure.message, {*dead, *(addresses.get(host, host) for host in dead)})
+    if mentions(failure.message, {*dead, *(addresses.get(host, host) for host in dead)}):
+        return True
+    claims = "; ".join(failure.claims)
+    return mentions(claims, dead) and not mentions(f"{claims}; {failure.message}", addresses.keys() - set(dead))
 
 
 def _is_another_gate(failure: Failure, cause: Failure) -> bool:

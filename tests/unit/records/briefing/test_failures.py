@@ -128,8 +128,12 @@ def test_a_dead_host_hides_neither_a_change_that_was_cut_off_nor_the_trouble_of_
         step("node3", "connection lost; the change may have been made", "unreachable"),
         check("every slave is registered", "node2, node3: not registered"),
         check("every member serves", "node1 is standalone; node3: no answer"),
+        check("MySQL can start on node3", "slave: it is not active"),
+        check("MySQL can move from node3 to node2", "the disk is full"),
     )
     lines = briefed(entries)
+    assert "  explains the failed check: every member serves, MySQL can start on node3" in lines
+    assert "✗ the disk is full (section 5.1)" in lines
     assert "✗ node2, node3: not registered (section 5.1)" in lines
     assert "  node1 is standalone; node3: no answer" in lines
     assert "  node3: service: the change may have been made" in lines
