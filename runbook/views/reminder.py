@@ -9,6 +9,8 @@ from typing import Self
 
 LONGEST_SILENCE = 9.0
 """Seconds without output after which a reminder is due."""
+START_UP = 3.0
+"""Seconds that a command is assumed to have been silent before its reminder exists, as for imports."""
 _TICK = 0.25
 
 
@@ -21,7 +23,7 @@ class Reminder:
     def __init__(self, describe: Callable[[], str], show: Callable[[str], None]) -> None:
         self._describe = describe
         self._show = show
-        self._last_output = time.monotonic()
+        self._last_output = time.monotonic() - START_UP
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._remind_until_end, name="reminder", daemon=True)
 

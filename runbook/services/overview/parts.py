@@ -104,6 +104,18 @@ def _with_election(status: PartStatus, cluster: ClusterReading) -> PartStatus:
     return replace(status, state=Severity.WARNING, summary="; ".join([status.summary, *causes])) if causes else status
 
 
+def list_task_hosts(cluster: ClusterReading) -> set[str]:
+    """Return the names of the hosts on which Marathon lists a task; none if it does not answer."""
+    if not cluster.site.having("marathon"):
+        return set()
+    try:
+        apps = listed_apps(cluster)
+    except ServiceError:
+        return set()
+    names = host_names(cluster.site)
+    return {names.get(task.host, task.host) for app in map(MarathonApp.of, apps) for task in app.tasks}
+
+
 def ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
     yield _with_framework(marathon_status(instance_views(cluster)), cluster)
     try:

@@ -14,7 +14,7 @@ that member. A host is `host.unreachable` only if none of its daemons answers, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -30,7 +30,7 @@ from runbook.services.overview.parts import NAMED as NAMED
 from runbook.services.overview.parts import WELL as WELL
 from runbook.services.overview.parts import PartStatus as PartStatus
 from runbook.services.overview.parts import apps_status as apps_status
-from runbook.services.overview.parts import ask_marathon, ask_mesos, ask_registry, ask_zookeeper
+from runbook.services.overview.parts import ask_marathon, ask_mesos, ask_registry, ask_zookeeper, list_task_hosts
 from runbook.services.overview.parts import framework_problem as framework_problem
 from runbook.services.overview.parts import marathon_status as marathon_status
 from runbook.services.overview.parts import masters_status as masters_status
@@ -87,7 +87,8 @@ class ClusterStatus:
                 from runbook.services.overview.changed import compare_unwell  # it imports the steps of all chapters
 
                 status = replace(status, comparisons=tuple(compare_unwell(cluster, status.parts, diagnosis)))
-            return replace(status, parts=_doubt_rows_of_dead_slaves(status.parts, diagnosis), diagnosis=diagnosis)
+            parts = _doubt_rows_of_dead_hosts(status.parts, diagnosis, site, list_task_hosts(cluster))
+            return replace(status, parts=parts, diagnosis=diagnosis)
 
     @property
     def state(self) -> Severity:
@@ -133,20 +134,28 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
     )
 
 
-def _doubt_rows_of_dead_slaves(parts: tuple[PartStatus, ...], diagnosis: Diagnosis) -> tuple[PartStatus, ...]:
-    """Take the ✓ from the rows `slaves` and `apps` while Mesos still lists a dead host, and counts its tasks."""
+def _doubt_rows_of_dead_hosts(
+    parts: tuple[PartStatus, ...], diagnosis: Diagnosis, site: Site, task_hosts: Collection[str]
+) -> tuple[PartStatus, ...]:
+    """Take the ✓ from each row that counts a dead host as working, or could not check it.
+
+    Mesos still lists its slave for a while. Marathon may list its tasks (`task_hosts`) for longer, as after a failover.
+    """
     from runbook.services.overview.rules.access import UNREACHABLE
 
-    slaves = next((part.members for part in parts if part.part == "slaves"), {})
     dead = [root.subject for root in diagnosis.roots if root.id == UNREACHABLE.id]
-    unnoticed = [name for name in dead if slaves.get(name, "not registered") != "not registered"]
-    if not unnoticed:
-        return parts
+    included = {
+        "slaves": next((part.members for part in parts if part.part == "slaves"), {}),
+        "apps": task_hosts,
+        "registry": [host.name for host in site.having("docker")],
+    }
 
     def doubt(part: PartStatus) -> PartStatus:
-        if part.part not in ("slaves", "apps") or part.state is not Severity.OK:
+        names = [name for name in dead if name in included.get(part.part, ())]
+        if not names or part.state is not Severity.OK:
             return part
-        summary = f"{part.summary}; this includes {first(unnoticed, NAMED)}, from which there is no answer"
+        relation = "not checked from" if part.part == "registry" else "this includes"
+        summary = f"{part.summary}; {relation} {first(names, NAMED)}, which does not answer"
         return replace(part, state=Severity.WARNING, summary=summary)
 
     return tuple(map(doubt, parts))

@@ -36,7 +36,7 @@ from runbook.services.overview import vital_rules
 from runbook.services.overview.mysql_row import ask_mysql
 from runbook.services.overview.open_changes import find_running_apply
 from runbook.services.overview.rules.access import UNREACHABLE
-from runbook.services.overview.status import ClusterStatus, PartStatus, _doubt_rows_of_dead_slaves
+from runbook.services.overview.status import ClusterStatus, PartStatus, _doubt_rows_of_dead_hosts
 from runbook.services.overview.vitals import Vitals
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
@@ -176,14 +176,19 @@ def test_the_row_of_the_hosts_has_no_tick_if_one_was_not_read():
     assert (row.state, row.summary, row.is_unwell) == ("unknown", "2 read over SSH; not read: node3", False)
 
 
-@pytest.mark.parametrize(
-    ("listed_as", "state"), [("active", "warning"), ("inactive", "warning"), ("not registered", "ok")]
-)
-def test_the_apps_have_no_tick_while_mesos_counts_the_tasks_of_a_dead_host(listed_as, state):
-    slaves = PartStatus("slaves", Severity.OK, "", {"node3": listed_as})
-    apps = PartStatus("apps", Severity.OK, "8 of 8 tasks", {})
-    diagnosis = Diagnosis({UNREACHABLE.finding("node3", "no answer", address="192.0.2.3"): ()})
-    assert _doubt_rows_of_dead_slaves((slaves, apps), diagnosis)[1].state == state
+@pytest.mark.parametrize(("task_hosts", "apps"), [({"node1", "node2"}, "warning"), ({"node1"}, "ok")])
+def test_no_row_has_a_tick_while_it_counts_on_a_dead_host(task_hosts, apps):
+    site = Site.parse("name: x\nhosts: [{name: node2, address: 192.0.2.2, roles: [docker]}]", Path("x.yml"))
+    rows = (
+        PartStatus("slaves", Severity.OK, "", {"node2": "active"}),
+        PartStatus("apps", Severity.OK, "8 of 8 tasks", {}),
+        PartStatus("registry", Severity.OK, "answers", {}),
+        PartStatus("MySQL", Severity.OK, "accepts logins", {}),
+    )
+    diagnosis = Diagnosis({UNREACHABLE.finding("node2", "no answer", address="192.0.2.2"): ()})
+    doubted = _doubt_rows_of_dead_hosts(rows, diagnosis, site, task_hosts)
+    assert [row.state for row in doubted] == ["warning", apps, "warning", "ok"]
+    assert doubted[2].summary == "answers; not checked from node2, which does not answer"
 
 
 def test_a_refused_password_is_named_with_its_warning():
