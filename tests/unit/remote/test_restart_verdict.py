@@ -38,6 +38,9 @@ def seen(instance: str, *flags: str) -> RestartEvidence:
         (replace(RESTART, has_begun=False), seen("", "is_refused"), FailureCriterion.NEVER),
         (RESTART, seen("new", "has_failed_wait"), FailureCriterion.IF_UNHEALTHY),
         (RESTART, seen("new", "has_failed_step"), FailureCriterion.IF_STILL_UNHEALTHY_AFTER_WAIT),
+        (replace(RESTART, has_begun=False), seen(""), FailureCriterion.ALWAYS),
+        (RESTART, seen("old", "has_failed_step"), FailureCriterion.NEVER),
+        (RESTART, seen("new", "is_foreign"), FailureCriterion.NEVER),
         (FIRST_START, seen(""), FailureCriterion.NEVER),
         (FIRST_START, seen("", "has_failed_wait"), FailureCriterion.ALWAYS),
         (FIRST_START, seen("new", "has_failed_step"), FailureCriterion.NEVER),
@@ -60,6 +63,7 @@ def test_the_criterion_of_a_failure(
         (RESTART, seen("old"), RestartVerdict.NOT_RESTARTED),
         (RESTART, seen("new"), RestartVerdict.RUNNING),
         (RESTART, seen("", "is_refused"), RestartVerdict.LEFT_ALONE),
+        (RESTART, seen("new", "has_failed_wait"), RestartVerdict.RUNNING),
         (FIRST_START, seen("new"), RestartVerdict.LEFT_ALONE),
         (RESTART, seen("new", "is_foreign"), RestartVerdict.LEFT_ALONE),
         (RESTART, seen("new", "is_foreign", "has_failed_wait"), RestartVerdict.UNPROVEN),
@@ -76,3 +80,19 @@ def test_a_daemon_that_is_no_worse_than_before_keeps_its_change() -> None:
     assert not copy_as_failed(unhealthy, seen("new")).is_revocable
     assert copy_as_failed(unhealthy, seen("")).is_revocable
     assert copy_as_failed(RESTART, seen("new")) == replace(RESTART, failed="new")
+
+
+@pytest.mark.parametrize(
+    ("restart", "evidence", "irreversible"),
+    [
+        (replace(RESTART, was_well=False), seen("new", "has_failed_script"), ""),
+        (replace(RESTART, was_well=False, keeps_former=True), seen("new"), ""),
+        (replace(RESTART, was_well=False, irreversible="it migrates"), seen("new"), "it migrates"),
+        (replace(RESTART, has_begun=False), seen(""), ""),
+    ],
+)
+def test_any_other_failed_restart_has_begun_and_is_as_reversible_as_before(
+    restart: OpenRestart, evidence: RestartEvidence, irreversible: str
+) -> None:
+    failed = copy_as_failed(restart, evidence)
+    assert (failed.irreversible, failed.has_begun) == (irreversible, True)
