@@ -15,9 +15,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from textwrap import shorten
 
 from runbook._util.stdio import VISIBLE
-from runbook._util.wording import first
 from runbook.events import emit_progress
 from runbook.secrets import mask
 
@@ -87,8 +87,9 @@ class TraceSpan:
 
     @property
     def wait_text(self) -> str:
-        """What it waits for, without its host."""
-        return f"waiting for: {first(mask(self.subject()).split('; '), 3)}"
+        """What it waits for, without its host. It is short enough for one line; the trace has the whole subject."""
+        subjects = ", ".join(mask(self.subject()).split("; "))
+        return f"waiting for: {shorten(subjects, width=60, placeholder=' and more')}"
 
     def end(self, error: BaseException | None = None) -> None:
         """Log the exchange. Of an error only the kind is named, because its message may quote what was read."""

@@ -72,6 +72,8 @@ def follow(finding: Printed, terminal: Terminal, cluster: Cluster) -> None:
 def test_trouble_is_named_and_its_hint_repairs_it(
     trouble: Trouble, cluster: Cluster, site: Site, terminal: Terminal
 ) -> None:
+    if trouble.daily:
+        terminal.daily_check()  # as yesterday's, which has reported the log lines of earlier troubles
     try:
         trouble.plant(cluster)
         wait_for(lambda: trouble.is_there(cluster))
@@ -102,9 +104,10 @@ def test_trouble_is_named_and_its_hint_repairs_it(
 
 @pytest.mark.usefixtures("cluster")
 def test_healthy_lab_has_no_finding_in_status_and_no_problem_in_the_daily_check(terminal: Terminal) -> None:
-    """It comes last, so that a whole run also shows that the log lines of past troubles lead to no finding."""
+    """It comes last, so that a whole run also shows that the log lines of past troubles are reported only once."""
     status = terminal.status()
     assert (status.status, status.findings) == (0, [])
+    assert not any(item.is_problem for item in terminal.daily_check().findings)
     daily = terminal.daily_check()
     assert daily.status in (0, 3)
     usual = (*USUAL, "authentication.", "backup.")  # the lab's services are open, and it has no backups

@@ -89,4 +89,5 @@ class Terminal:
             check=False,
         )
         print(f"$ {shlex.join(words)}\n{ended.stdout}[{ended.returncode}, {time.monotonic() - began:.1f} s]")
-        return Screen(ended.returncode, ended.stdout)
+        # A terminal shows a reminder in place of its spinner, so none stays on the screen.
+        return Screen(ended.returncode, re.sub(r"(?m)^.* \.\.\.\n", "", ended.stdout))

@@ -21,6 +21,11 @@ def test_a_reminder_names_the_oldest_open_exchange_and_nothing_at_a_prompt(monke
     assert shown == ["node3: waiting for: log in"]
 
 
+def test_a_wait_for_many_readings_fits_on_a_line():
+    with trace.span("node1", lambda: "read Unit; " + "; ".join(f"read FileText /etc/{n}" for n in range(50))):
+        assert trace.describe_wait() == "node1: waiting for: read Unit, read FileText /etc/0, read FileText and more"
+
+
 def test_a_reminder_needs_no_event(monkeypatch):
     monkeypatch.setattr(reminder, "LONGEST_SILENCE", 0)
     shown = queue.Queue()
