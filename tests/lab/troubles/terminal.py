@@ -66,7 +66,9 @@ class Terminal:
         return self._run("runbook", "status", str(self.site_file))
 
     def daily_check(self) -> Screen:
-        return self._run("runbook", "operate", "cluster_check", str(self.site_file), "--mode", "verify")
+        """Run the check, with the previous one in this directory as that of yesterday."""
+        options = ("--mode", "verify", "-p", "baseline_hours=0")
+        return self._run("runbook", "operate", "cluster_check", str(self.site_file), *options)
 
     def enter(self, command: str) -> Screen:
         """Run a printed command for the workstation. Its gates are approved, as a person would do when asked."""

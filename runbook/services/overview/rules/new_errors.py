@@ -46,8 +46,8 @@ _NUMBER = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:0x)?[0-9
 NEW_ERRORS = KnownCause(
     "daemon.new-errors",
     "a running server has logged new errors",
-    hint="read the log of {program} around these lines, and repair what still fails; later checks report only other "
-    "errors",
+    hint="read the log of {program} around these lines, and repair what still fails; tomorrow's check reports only "
+    "other errors",
     source="the levels in the logs of Docker, ZooKeeper, Mesos, Marathon and MySQL",
     kind=Kind.RISK,
     severity=Severity.WARNING,
