@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from textwrap import shorten
 
 from runbook._util.stdio import VISIBLE
 from runbook.events import emit_progress
@@ -87,9 +86,9 @@ class TraceSpan:
 
     @property
     def wait_text(self) -> str:
-        """What it waits for, without its host. It is short enough for one line; the trace has the whole subject."""
-        subjects = ", ".join(mask(self.subject()).split("; "))
-        return f"waiting for: {shorten(subjects, width=60, placeholder=' and more')}"
+        """What it waits for, without its host. It names only the first subject, so that it fits on a line."""
+        subject, *others = mask(self.subject()).split("; ")
+        return f"waiting for: {subject}, among others" if others else f"waiting for: {subject}"
 
     def end(self, error: BaseException | None = None) -> None:
         """Log the exchange. Of an error only the kind is named, because its message may quote what was read."""

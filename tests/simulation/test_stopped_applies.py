@@ -69,6 +69,15 @@ def _stop(simulation: Simulation, command: Command) -> Cluster:
     return cluster
 
 
+def _hangs_with_restored_files(cluster: Cluster, daemon: str) -> bool:
+    """Return whether a rollback has stopped between the files and the restart of a daemon that hangs."""
+    return any(
+        process.stuck and not process.files.items() <= host.files.items()
+        for host in cluster.hosts.values()
+        if (process := host.processes.get(daemon))
+    )
+
+
 def _go_on(chapter: str, edit: Edit, left: Cluster, file: str) -> None:
     """Apply a file to the cluster that the apply of `edit` has left, and restart every daemon."""
     simulation = _begin(chapter, edit)
@@ -78,6 +87,11 @@ def _go_on(chapter: str, edit: Edit, left: Cluster, file: str) -> None:
     simulation.play({"same": edit, "corrected": HARMLESS[chapter][1], "reverted": reverted}[file])
     fails = edit in EDITS[chapter] and file == "same"
     assert simulation.run(Command()) is not fails, simulation.runs[-1].error
+    if fails and _hangs_with_restored_files(left, DAEMONS[chapter]):
+        # The value is written anew, and a new change can only return to the process that it has found.
+        assert "did not pass this check before either" in str(simulation.runs[-1].error)
+        simulation.play(reverted)
+        assert simulation.run(Command()), simulation.runs[-1].error
 
     _reboot(cluster, DAEMONS[chapter])
     expected = Parameters() if fails else simulation.parameters

@@ -91,5 +91,5 @@ class Terminal:
             check=False,
         )
         print(f"$ {shlex.join(words)}\n{ended.stdout}[{ended.returncode}, {time.monotonic() - began:.1f} s]")
-        # A terminal shows a reminder in place of its spinner, so none stays on the screen.
+        # Reminders depend on the machine's load, and scroll away before the result.
         return Screen(ended.returncode, re.sub(r"(?m)^.* \.\.\.\n", "", ended.stdout))

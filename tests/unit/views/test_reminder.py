@@ -23,7 +23,7 @@ def test_a_reminder_names_the_oldest_open_exchange_and_nothing_at_a_prompt(monke
 
 def test_a_wait_for_many_readings_fits_on_a_line():
     with trace.span("node1", lambda: "read Unit; " + "; ".join(f"read FileText /etc/{n}" for n in range(50))):
-        assert trace.describe_wait() == "node1: waiting for: read Unit, read FileText /etc/0, read FileText and more"
+        assert trace.describe_wait() == "node1: waiting for: read Unit, among others"
 
 
 def test_a_reminder_needs_no_event(monkeypatch):
@@ -42,4 +42,5 @@ def test_a_slow_exchange_is_reported_as_progress_of_its_host(monkeypatch):
             event = seen.get(timeout=30)
     finally:
         unsubscribe()
-    assert (event["event"], event["host"], event["step"]) == ("progress", "node3", "waiting for: read Unit, read Clock")
+    assert (event["event"], event["host"]) == ("progress", "node3")
+    assert event["step"] == "waiting for: read Unit, among others"
