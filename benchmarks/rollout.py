@@ -52,7 +52,7 @@ COLOURS = ("#d9d9d9", "#f4a259", "#f9dc8c")
 def steps_of_notebooks() -> list[dict[str, Step]]:
     """Run the code of all chapters in mode verify. Return their SSH steps in order, each by the name of its hosts."""
     steps: list[dict[str, Step]] = []
-    apply = Hosts.apply
+    plan = Hosts._probe_and_plan  # which both `apply` and `rolling` call
 
     def recording(hosts: Hosts, given: Any, *arguments: Any, **options: Any) -> Any:
         labelled: dict[str, dict[str, Step]] = defaultdict(dict)
@@ -60,14 +60,14 @@ def steps_of_notebooks() -> list[dict[str, Step]]:
             for step in given(host) if callable(given) else given:
                 labelled[step.label][host.name] = step
         steps.extend(labelled.values())
-        return apply(hosts, given, *arguments, **options)
+        return plan(hosts, given, *arguments, **options)
 
     parameters = {"site_file": str(site_file()), "mode": "verify"}
     with (
         tempfile.TemporaryDirectory() as directory,
         contextlib.chdir(directory),
         contextlib.redirect_stdout(io.StringIO()),
-        mock.patch.object(Hosts, "apply", recording),
+        mock.patch.object(Hosts, "_probe_and_plan", recording),
     ):
         Path("outputs").mkdir()
         for notebook in notebooks_in(NOTEBOOKS):
