@@ -279,9 +279,9 @@ def require(preconditions: Iterable[Precondition]) -> bool:
 
 
 def unless_host_died(sessions: Iterable[SshSession], probe: Callable[[], CheckOutcome]) -> CheckOutcome:
-    """Evaluate a claim once. If it fails while a host of the `sessions` has fallen silent, the text says so.
+    """Evaluate a claim once. If it fails while a host of the `sessions` has fallen silent, name that host.
 
-    That outcome is final, so that nobody waits for it.
+    Such an outcome is final, so the caller stops polling.
     """
     outcome = _evaluate_catching(probe)
     if outcome.holds or outcome.final:

@@ -29,7 +29,7 @@ STOPPED = KnownCause(
 KILLED = KnownCause(
     "daemon.killed",
     "the daemon was killed",
-    hint="start {program}. Unless an operator killed it, look for the kernel's OOM killer in dmesg",
+    hint="start {program}. Unless an operator or a power cut ended it, look for the kernel's OOM killer in dmesg",
     command=ROLLOUT,
     source="signal(7), SIGKILL",
 )
