@@ -6,6 +6,7 @@ import os
 import re
 import resource
 import socket
+import shutil
 import statistics
 import sys
 import threading
@@ -75,7 +76,10 @@ class Timing:
         if row != COMMAND:
             arguments = (str(site_file), part, str(store), recipient)
             return cls.of(row, [sys.executable, "-m", "benchmarks.run_part", *arguments])
-        options = ("--only", part, "--to", store, "--recipient", recipient, "--outputs", store.with_name("outputs"))
+        outputs = store.with_name("outputs")
+        if outputs.exists() and not store.exists():  # a backup fails if its records know of a store that is gone
+            shutil.rmtree(outputs)
+        options = ("--only", part, "--to", store, "--recipient", recipient, "--outputs", outputs)
         notebooks = ("--notebooks", report.RESULTS.parents[1] / "notebooks")
         words = (Path(sys.executable).with_name("runbook"), "backup", site_file, *options, *notebooks)
         with _family_memory() as samples:
