@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import re
 import resource
-import socket
 import shutil
+import socket
 import statistics
 import sys
 import threading

@@ -37,7 +37,7 @@ COLUMNS = 12
 _PLACEHOLDERS = {
     "RECORD": "is the directory of this page",
     "SITE": "is the parameter file",
-    "DIRECTORY": "has the notebooks that were run",
+    "NOTEBOOKS": "has the notebooks that were run",
     "--verbose": "is an option of `runbook record show`",
 }
 

@@ -72,7 +72,7 @@ class ShownRecord:
         words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
         notebooks = options.get("notebooks")
         if notebooks and Path(notebooks).resolve() != upwards("notebooks").resolve():
-            directory = "DIRECTORY" if self.in_report else shlex.quote(notebooks)
+            directory = "NOTEBOOKS" if self.in_report else shlex.quote(notebooks)
             words.append(f"--notebooks {directory}")
         # The option makes a plan, and so its apply, repeat the drills. A verify has not asked for that.
         if options.get("active_checks") and (self.history.mode, mode) != (Mode.VERIFY, Mode.PLAN):

@@ -13,6 +13,7 @@ from runbook.records.briefing import failures
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.briefing.whole import briefing
 from runbook.records.history import History
+from runbook.views.lines import Line
 from tests.support.paths import PAYLOADS
 from tests.support.recorded.briefings import NAMES, entries_of
 from tests.support.samples.records import HOSTILE, full
@@ -81,6 +82,13 @@ def test_commands_have_placeholders_instead_of_paths(tmp_path: Path) -> None:
     page = report.render(tmp_path, History.of(entries_of("plan-one-setting")))
     assert "To apply this plan: runbook apply --plan RECORD" in lines_of(page)
     assert "<code>RECORD</code> is the directory of this page." in page
+
+
+def test_the_data_directory_of_a_restore_is_no_placeholder() -> None:
+    assert report._placeholders([Line("move DIRECTORY.before-restore-TIME back")]) == []
+    assert report._placeholders([Line("runbook plan --notebooks NOTEBOOKS")]) == [
+        "`NOTEBOOKS` has the notebooks that were run."
+    ]
 
 
 def test_record_is_closed_although_it_cannot_be_summed_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from runbook._util.wording import mentions
+from runbook._util.wording import list_subjects, mentions
 from runbook.errors import MAY_HAVE_CHANGED
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
@@ -45,7 +45,7 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
         if cause is None:
             remaining.append(failure)
             continue
-        if mentions(failure.message, addresses.keys() - set(cause.hosts)):  # it may tell of a second trouble
+        if _may_tell_of_more(failure.message, cause.hosts, addresses):
             cause.message += f"\n{failure.message}"
         if MAY_HAVE_CHANGED in failure.message:
             text = f"{', '.join(dict.fromkeys(failure.steps))}: {MAY_HAVE_CHANGED}"
@@ -65,6 +65,16 @@ def _follows(failure: Failure, dead: Sequence[str], addresses: Mapping[str, str]
         return True
     claims = "; ".join(failure.claims)
     return mentions(claims, dead) and not mentions(f"{claims}; {failure.message}", addresses.keys() - set(dead))
+
+
+def _may_tell_of_more(message: str, dead: Sequence[str], addresses: Mapping[str, str]) -> bool:
+    """Return whether a message names another host, or lists a problem that concerns none of the dead hosts."""
+    others = {name for host, address in addresses.items() if host not in dead for name in (host, address)}
+    if mentions(message, others):
+        return True
+    if list_subjects(message).isdisjoint(dead):
+        return False
+    return not all(mentions(problem, dead) for problem in message.split("; "))
 
 
 def _is_another_gate(failure: Failure, cause: Failure) -> bool:

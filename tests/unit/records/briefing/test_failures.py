@@ -139,6 +139,19 @@ def test_a_dead_host_hides_neither_a_change_that_was_cut_off_nor_the_trouble_of_
     assert "  node3: service: the change may have been made" in lines
 
 
+def test_a_dead_host_does_not_hide_a_problem_that_names_no_host():
+    dead = Finding("node3", "the host does not answer over SSH", "no TCP connection", "look", id="host.unreachable")
+    both = "node3: does not answer; an instance that does not belong to this site: 203.0.113.9:8080"
+    entries = section(
+        of_steps().explained(Findings("Marathon", (dead,)), RERUN),
+        {"event": "check", "name": "every instance takes part", "holds": False, "evidence": both},
+        {"event": "check", "name": "every instance answers", "holds": False, "evidence": "node3: timed out"},
+    )
+    lines = briefed(entries)
+    assert f"  {both}" in lines
+    assert "  node3: timed out" not in lines
+
+
 def refused_gate(item, plan="p"):
     gate = {"event": "gate", "name": "drop", "answer": "refused", "plan": plan, "table": [{"item": item}]}
     error = GateRefused("not approved").with_parts("not approved", gate="drop")
