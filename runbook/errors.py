@@ -15,6 +15,8 @@ from typing import Any, Self
 
 MAY_HAVE_CHANGED = "the change may have been made"
 """Ends the summary of a step whose script was cut off."""
+IF_LOST = "if it is lost for good"
+"""Marks a hint that is written for a dead host. A summary drops the other hints of failures that follow from one."""
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
 RUN_AGAIN = "fix the errors above, then run again; completed steps are skipped"
 HINT = "\n  hint: "

@@ -16,7 +16,7 @@ from typing import TypeVar
 
 import pandas as pd
 
-from runbook.errors import RunbookError, ServiceError
+from runbook.errors import IF_LOST, RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
@@ -301,7 +301,7 @@ class Prerequisites:
             )
         settled = deployed is not None and before == after and has_data
         if not settled and (silent := ", ".join(self._silent_hosts())):
-            hint = f"start {silent}; if it is lost for good, remove it from the parameters (change_members)"
+            hint = f"start {silent}; {IF_LOST}, remove it from the parameters (change_members)"
             return Severity.UNKNOWN, f"unknown: {silent} does not answer, and may have the data", hint
         if before != after:
             text = f"the server moves from {before or 'the data inside its container'} to the data at {after}"

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from runbook._util.wording import first
-from runbook.errors import ServiceError, StepFailed
+from runbook.errors import IF_LOST, ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.docker.client import daemon_states
@@ -89,7 +89,7 @@ def _of_containers(hosts: Hosts) -> Iterator[tuple[str, str]]:
             reason = state.problem or "Docker does not answer"
             raise StepFailed(
                 f"could not determine which images the containers on {host} use: {reason}",
-                "run this again when it answers; if it is lost for good, remove it first (change_members)",
+                f"run this again when it answers; {IF_LOST}, remove it first (change_members)",
             )
         for container in state.containers:
             yield f"container {container.name} on {host}", container.image

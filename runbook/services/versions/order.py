@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from runbook.errors import IF_LOST
 from runbook.remote.checks import CheckOutcome, Precondition, check, unmet
 from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
@@ -219,7 +220,7 @@ class UpgradeOrder:
     def _unknown_versions(self, inventory: Inventory) -> Iterator[tuple[str, Refusal]]:
         """Yield a refusal for each host whose version cannot be determined."""
         for name, reason in inventory.silent.items():
-            hint = "start the host; if it is lost for good, remove it first (change_members)"
+            hint = f"start the host; {IF_LOST}, remove it first (change_members)"
             yield name, Refusal(f"its versions cannot be read: {reason}", hint)
         for host, role, versions in inventory.of(self._component):
             if host.read_only and not versions.in_effect(role):

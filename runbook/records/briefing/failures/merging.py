@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import list_subjects, mentions
-from runbook.errors import MAY_HAVE_CHANGED
+from runbook.errors import IF_LOST, MAY_HAVE_CHANGED
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
@@ -50,7 +50,9 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
         if MAY_HAVE_CHANGED in failure.message:
             text = f"{', '.join(dict.fromkeys(failure.steps))}: {MAY_HAVE_CHANGED}"
             cause.state += [(host, text) for host in dict.fromkeys(failure.hosts)]
-        # Its own hint, such as to wait for an election, would mislead.
+        if IF_LOST in failure.hint:
+            cause.error_hints.append(failure.hint)
+        # Any other hint, such as to wait for an election, would mislead.
         cause.absorb(replace(failure, hint="", hosts=[], steps=[]))
     return remaining
 

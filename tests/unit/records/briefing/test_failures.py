@@ -152,6 +152,22 @@ def test_a_dead_host_does_not_hide_a_problem_that_names_no_host():
     assert "  node3: timed out" not in lines
 
 
+def test_only_a_hint_for_a_dead_host_stays_beside_its_finding():
+    def check(name, hint):
+        return {"event": "check", "name": name, "holds": False, "evidence": "node3: no answer", "hint": hint}
+
+    dead = Finding("node3", "the host does not answer over SSH", "no TCP connection", "look", id="host.unreachable")
+    way_on = "bring the host back; if it is lost for good, remove its role marathon in the parameters"
+    entries = section(
+        of_steps().explained(Findings("Restore", (dead,)), RERUN),
+        check("Marathon is stopped", way_on),
+        check("a master leads", "wait for the election") | {"evidence": "the log of node3 names no leader"},
+    )
+    lines = briefed(entries)
+    assert f"  hint: {way_on}" in lines
+    assert "  hint: wait for the election" not in lines
+
+
 def refused_gate(item, plan="p"):
     gate = {"event": "gate", "name": "drop", "answer": "refused", "plan": plan, "table": [{"item": item}]}
     error = GateRefused("not approved").with_parts("not approved", gate="drop")
