@@ -18,6 +18,7 @@ useradd -m -s /bin/bash alice
 echo 'alice ALL=(ALL) NOPASSWD: ALL' >>/etc/sudoers
 cp -r /root/.ssh /home/alice/
 chown -R alice: /home/alice/.ssh
+chmod o+x /root  # the interpreter may be installed there
 """
 SENDMAIL = "#!/bin/sh\n{ id -un; cat /proc/self/cgroup -; } >>/home/alice/mail\n"
 
