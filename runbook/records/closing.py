@@ -145,6 +145,16 @@ def _evidence_of_death(directory: Path, apart_from: ProcessIdentity | None = Non
     return "; ".join(dict.fromkeys(filter(None, ends)))
 
 
+def _has_launcher_ended(directory: Path) -> bool:
+    """Return whether the process that began the last attempt is known to have ended."""
+    try:
+        entries = journal.read(directory / journal.NAME)
+        starts = [entry for entry in entries if entry["event"] in ("record_opened", "attempt_started")]
+        return bool(starts) and ProcessIdentity(**starts[-1]["process"]).ended() is not None
+    except (OSError, RecordError, *journal.MALFORMED):
+        return False
+
+
 def resumable(directory: Path) -> History:
     """Return the history of a record that can be continued, after closing it if its rollout was killed.
 
@@ -152,8 +162,7 @@ def resumable(directory: Path) -> History:
     """
     from runbook._util.concurrency import poll  # imports asyncio, which the readers of records do not need
 
-    if record.is_record(directory) and not record.is_closed(directory) and record.claim(directory):
-        record.release(directory)
+    if record.is_record(directory) and not record.is_closed(directory) and _has_launcher_ended(directory):
         # The kernels of a killed rollout end by themselves, and that of an apply closes the record.
         evidence = poll(lambda: _evidence_of_death(directory), seconds=KERNELS_END)
         if evidence and not record.is_closed(directory):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from runbook._util import concurrency
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
 from runbook.records import attempts, closing, files, journal, record
@@ -294,3 +295,19 @@ def test_record_is_left_alone_while_a_kernel_runs(tmp_path: Path, monkeypatch: p
     write(directory, {"event": "chapter_started", "chapter": "2", "title": "x", "mode": "apply", "process": here.row()})
     assert list(closing.close_dead(tmp_path)) == []
     assert not any(name.startswith(files.TEMPORARY) for name in files.names(directory))
+
+
+def test_resume_waits_for_the_kernel_that_is_closing_the_record(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here, poll = ProcessIdentity.here(), concurrency.poll
+    directory = left_by(tmp_path, ProcessIdentity(here.pid, here.machine, here.started + 1), monkeypatch)
+    assert record.claim(directory)
+
+    def close_meanwhile(*arguments, **options):
+        record.release(directory)
+        closing.close_abandoned(directory)
+        return poll(*arguments, **options)
+
+    monkeypatch.setattr(concurrency, "poll", close_meanwhile)
+    assert closing.resumable(directory).outcome is Outcome.DIED
