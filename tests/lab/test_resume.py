@@ -18,6 +18,7 @@ import pytest
 
 from rehearsal import Lab
 from runbook.records import files, journal, record
+from runbook.records.process import ProcessIdentity
 from runbook.records.verification import verify
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
@@ -135,8 +136,9 @@ def check_end(command: Command, lab: Lab, ask: Ask, chapters: str) -> None:
     content = json.loads((command.record / record.RECORD).read_text())
     assert (content["outcome"], verify(command.record).verdict) == ("changed", "intact"), command.log
     assert not any(files.TEMPORARY in name for name in files.names(command.record))
-    kernels = [entry["process"]["pid"] for entry in command.entries() if entry["event"] == "chapter_started"]
-    wait_for(lambda: not any(Path(f"/proc/{pid}/exe").exists() for pid in kernels))
+    starts = [entry for entry in command.entries() if entry["event"] == "chapter_started"]
+    kernels = [ProcessIdentity(**entry["process"]) for entry in starts]  # a busy machine reuses a pid within a minute
+    wait_for(lambda: all(kernel.ended() for kernel in kernels))
     check_writes(command.entries())
     assert holder_of(Site.load(command.site_file)) is None
     assert [ask(node, STAGED) for node in lab.nodes] == [""] * len(lab.nodes)
