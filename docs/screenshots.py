@@ -75,7 +75,7 @@ def report(page: Page, site: Path) -> Iterator[None]:
     section = page.locator("section.section", has_text="List of members").first
     page.goto(f"{page.url}#{section.locator('.step:has(.diff)').first.get_attribute('id')}")
     expect(section.locator(".diff").first).to_be_visible()
-    section.evaluate("section => window.scrollBy(0, section.getBoundingClientRect().top - 60)")
+    section.evaluate("section => window.scrollBy(0, section.getBoundingClientRect().top - 43)")
     yield
 
 
