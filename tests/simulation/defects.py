@@ -27,7 +27,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import approvers, bad_values, bastion, own_apps, search
+from . import approvers, bad_values, bastion, outages, own_apps, search
 from .simulation import Patching, simulated
 
 
@@ -158,6 +158,7 @@ DEFECTS = {
     "a value that stops a daemon stays": Defect(bad_values.nothing_is_taken_back, "bad", "rollback", 1),
     "other hosts keep that value": Defect(bad_values.other_hosts_keep_the_value, "bad", "rollback", 2),
     "a kill loses the way back": Defect(bad_values.a_kill_loses_the_way_back, "bad", "rollback", 2),
+    "an outage cancels the rollback": Defect(outages.nobody_is_awaited, "outage", "outage", 1),
     "a plan hides the rollback of an earlier run": Defect(_no_planned_rollback, search.HISTORY, "planned", 1),
     "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore", 1),
     "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup", 1),

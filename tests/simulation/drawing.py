@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from . import bad_values, own_apps
+from . import bad_values, outages, own_apps
 from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters, nodes
@@ -15,7 +15,8 @@ from .simulation import Simulation
 Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
-SUBJECTS = (*"11111122222233466", "123", "23", "drain", "drain", "members", "backup", "backup", "routes", "bad", "bad")
+_THEMES = ("drain", "drain", "members", "backup", "backup", "routes", "bad", "bad", "outage")
+SUBJECTS = (*"11111122222233466", "123", "23", *_THEMES)
 """What scenarios are about. The cheap ones are drawn more often."""
 
 _WITH_APPS = Parameters(marathons="1", mysql="1")
@@ -72,6 +73,8 @@ def setup(choose: Choose, subjects: Sequence[str] = SUBJECTS) -> Setup:
     subject = choose(subjects)
     if subject == "bad":
         return replace(setup(choose, "123"), bare=False, bad_values=True)
+    if subject == "outage":
+        return replace(setup(choose, ["bad"]), outages=True)
     if subject == "routes":
         direct = setup(choose, "11236")
         return replace(direct, parameters=replace(direct.parameters, bastion=True))
@@ -88,6 +91,9 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
     subject = simulation.setup.subject
     if subject == "backup":
         yield from _backup_and_restore(choose, simulation)
+        return
+    if simulation.setup.outages:
+        yield from outages.turn(choose, simulation)
         return
     if simulation.setup.bad_values and subject in bad_values.VOTING and _rarely(choose, 4):
         yield from bad_values.turn_with_a_second_fault(choose, simulation)

@@ -107,6 +107,10 @@ class Host:
     """When systemd next starts a slave that exits because its machine is down (Restart=always)."""
     silent: dict[str, str] = field(default_factory=dict)
     firewalled: bool = False
+    returns_at: float | None = None
+    """When the outage ends during which the host is `firewalled`."""
+    silent_since: float | None = None
+    """When the product gave up waiting for the host in that outage."""
     lost: bool = False
     delay: float = 3.0
     spoiled: set[str] = field(default_factory=set)
@@ -224,6 +228,11 @@ class Cluster:
         """The seconds until something happens by itself; None if nothing ever will."""
         return min(self._timers) - self.now if self._timers else None
 
+    def begin_outage(self, host: Host, seconds: float) -> None:
+        """Let nothing on a host answer the operator's machine for some seconds."""
+        host.firewalled, host.returns_at = True, self._after(seconds)
+        self.settle()
+
     def _after(self, seconds: float) -> float:
         self._timers.add(self.now + seconds)
         return self.now + seconds
@@ -327,6 +336,9 @@ class Cluster:
     def settle(self) -> None:
         """Let all happen that needs no time."""
         self.moment = object()
+        for host in self.hosts.values():
+            if host.returns_at is not None and host.returns_at <= self.now:
+                host.firewalled, host.returns_at, host.silent_since = False, None, None
         self._settle_zookeeper()
         self._settle_masters()
         self._settle_slaves()

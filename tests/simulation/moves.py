@@ -45,7 +45,8 @@ class Setup:
 
     `subject`: the chapters that it rolls out (`123`), or `drain`, `members` or `backup`. `bare`: nothing is rolled out
     yet. `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied
-    to it. `bad_values`: the operator sets values with which a daemon does not work. `is_history`: see `histories.py`.
+    to it. `bad_values`: the operator sets values with which a daemon does not work. `outages`: see `outages.py`.
+    `is_history`: see `histories.py`.
     """
 
     subject: str
@@ -55,6 +56,7 @@ class Setup:
     files: bool = False
     packs: bool = False
     bad_values: bool = False
+    outages: bool = False
     is_history: bool = False
 
     __repr__ = sparse_repr
@@ -228,6 +230,21 @@ class Cut:
 
 
 @dataclass(frozen=True, repr=False)
+class Outage:
+    """Nothing answers for some `seconds` after SSH execution number `at`, counted from the first restart of a command.
+
+    `is_heard`: the answer of that execution still arrives. `everywhere`: all hosts are out of reach, not only that one.
+    """
+
+    at: int
+    seconds: int
+    is_heard: bool = True
+    everywhere: bool = False
+
+    __repr__ = sparse_repr
+
+
+@dataclass(frozen=True, repr=False)
 class Command:
     """A run of `runbook rollout`, or of the `operation`.
 
@@ -264,6 +281,7 @@ class Command:
     crash_after: int = 0
     signal: int = 0
     cut: Cut | None = None
+    outage: Outage | None = None
     meanwhile: Incident | None = None
     when: int = 1
     parts: str = ""

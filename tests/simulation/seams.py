@@ -35,6 +35,7 @@ from runbook.records import record
 from runbook.remote.engine import fetching, host_note
 from runbook.remote.engine.script_runner import ScriptRunner
 from runbook.remote.engine.step import NO_PROBE
+from runbook.remote.ssh import silence
 from runbook.remote.ssh.session import ConnectionLost, SshSession
 from runbook.remote.ssh.shell import Frame, Piece, Transcript
 from runbook.rollout.progress import Channel
@@ -48,7 +49,7 @@ from runbook.services.mysql.client import MySqlServer
 from runbook.services.syslog import steps as syslog
 from runbook.site import Site
 
-from . import bad_values, facts, network, shell
+from . import bad_values, facts, network, outages, shell
 from .invariants import Entry, Judge, check_data, check_overrides
 from .model import Cluster, Host, Refused
 from .moves import Cut
@@ -66,6 +67,9 @@ class Process(Protocol):
 
     def executing(self, host: Host, effects: Sequence[int]) -> Cut | None:
         """Return how the connection breaks in the execution that begins."""
+
+    def executed(self, host: Host) -> bool:
+        """Return whether an outage holds up the answer of the execution that has run."""
 
     def append(self, entry: Entry) -> None:
         """Write to the journal."""
@@ -118,6 +122,7 @@ class _OneThread:
 def _execute(session: SshSession, pieces: Iterable[Piece], *arguments: object, **options: object) -> Transcript:
     process, run = World.process, World.run
     World.run, host = None, process.cluster.hosts[session.name]
+    outages.log_in(process.cluster, host)
     if host.lost or host.firewalled or host is process.cut_off:
         raise HostUnreachable(f"{host.name}: no answer") from TimeoutError()
     pieces, transcript = list(pieces), Transcript(done=True)
@@ -129,6 +134,8 @@ def _execute(session: SshSession, pieces: Iterable[Piece], *arguments: object, *
             break
     if any(key.startswith("change-") for key in transcript.frames):
         process.between_changes()
+    if process.executed(host) and outages.loses_connection(process.cluster, host):
+        cut = Cut(0, ran=len(transcript.frames), heard=len(transcript.frames) - 1)
     if cut:
         heard = dict(list(transcript.frames.items())[: cut.heard])
         if cut.heard == len(transcript.frames) - 1:  # the last piece was seen to begin
@@ -286,6 +293,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(time, "sleep", _sleep)
         patch.setattr(concurrency, "ThreadPoolExecutor", _OneThread)
         patch.setattr(SshSession, "execute", _execute)
+        patch.setattr(silence, "_read_all", lambda: outages.list_silences(World.process.cluster))
         patch.setattr(ScriptRunner, "_execute", _telling_the_steps(ScriptRunner._execute))
         patch.setattr(fetching, "script_of", _script_of)
         patch.setattr(fetching, "_convert_frame", lambda frame: frame)

@@ -21,7 +21,7 @@ import pytest
 from runbook.remote.ssh import routes
 from runbook.services.marathon.daemon.restore_guard import UNFINISHED
 
-from . import approvers, backups, bad_values, bastion, commands, seams, shortcuts
+from . import approvers, backups, bad_values, bastion, commands, outages, seams, shortcuts
 from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
@@ -129,7 +129,10 @@ class Simulation:
         self.cluster.wait(PAUSE)
         check_data(self.cluster)
         has_run = isinstance(move, Command) and bool(self.runs)  # shrinking can leave a resume without its first run
-        if self._before_bad_values and has_run and not self.runs[-1].crashed:
+        if self._before_bad_values and has_run and self.setup.outages:
+            outages.check_daemons_run(self.cluster, self._before_bad_values)
+        is_bad = self._before_bad_values and not outages.has_harmless_value(self)
+        if is_bad and has_run and not self.runs[-1].crashed:
             bad_values.check_taken_back(self.cluster, self._before_bad_values)
 
     def _note(self, incident: Incident | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from .bad_values import EDITS, VOTING
 from .commands import Run
 from .model import MASTER, ZOOKEEPER
-from .moves import Command, Incident, Setup
+from .moves import Command, Incident, Outage, Setup
 from .parameters import PORTS, Parameters
 from .simulation import Simulation, simulated
 
@@ -30,6 +31,20 @@ def test_a_daemon_that_runs_and_is_silent_is_restarted(chapter: str, daemon: str
     simulation.play(Command(meanwhile=Incident("timeout", host, daemon), when=4))  # after three files and its restart
     assert (host, f"rollback of service {daemon}") in simulation.runs[-1].judge.changes
     assert simulation.cluster.ready(daemon)[host].files == before
+
+
+@pytest.mark.parametrize("everywhere", [False, True])
+@pytest.mark.parametrize("at", [1, 5, 9, 13])
+def test_an_outage_delays_the_rollback_and_leaves_no_outdated_line(at: int, everywhere: bool) -> None:
+    simulation = Simulation(Setup("1", Parameters(), bad_values=True, outages=True), Counter())
+    simulation.play(EDITS["1"][0])
+    simulation.play(Command(outage=Outage(at, 120, everywhere=everywhere)))
+    run = simulation.runs[-1]
+    assert simulation.counts["outages"] == 1
+    assert run.judge.changes.count(("node1", f"rollback of service {ZOOKEEPER}")) == 1
+    assert "runs again, and is well" in str(run.error)
+    assert not re.search("rollback failed|may still have|unknown", str(run.error))
+    assert run.error.hint.startswith("correct the setting")
 
 
 def _strand(chapter: str, members: str) -> tuple[Simulation, str]:

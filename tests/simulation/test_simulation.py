@@ -34,6 +34,7 @@ SCENARIOS = {
     "backup": 15,
     "routes": 15,
     "bad": 20,
+    "outage": 20,
 }
 """How many scenarios are played about each subject."""
 DEAR = ("2", "3", "23")

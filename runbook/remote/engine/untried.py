@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
-from runbook.errors import RecordError, RunbookError
+from runbook.errors import HostUnreachable, RecordError, RunbookError
 from runbook.events import Note, emit, emit_note
 from runbook.facts import HostFacts
 from runbook.remote.engine.former_files import FormerFile, KeptFile
@@ -27,24 +27,38 @@ from runbook.remote.ssh.connection import OPENING
 _STAYS = "the next start, also at a boot, reads the untried"
 
 
+class _Setback(Note):
+    """A warning about a host that did not answer. It is emitted only if no further attempt follows."""
+
+
 def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> None:
     """Put back the files of the daemons that have not loaded them, and note the outcome. Raises RecordError.
 
     `runs` has one without steps for each host. Silent hosts come last, and are awaited for some minutes.
     """
-    written = [run for run in runs if undo[run.host].writes]
-    silent = silence.list_silent_hosts() & {run.host for run in written}
-    _take_back_together([run for run in written if run.host not in silent], undo, approval)
-    silence.await_return(silent, "untried files there must be taken back")
-    _take_back_together([run for run in written if run.host in silent], undo, approval)
+    pending = [run for run in runs if undo[run.host].writes]
+    setbacks: dict[str, list[Note]] = {}
+
+    def attempt() -> list[str]:
+        outcomes = run_concurrently(lambda run: list(_on_host(run, undo, approval)), pending, workers=OPENING)
+        final = {}
+        for run, notes in zip(pending, outcomes, strict=True):
+            setbacks[run.host] = [note for note in notes if isinstance(note, _Setback)]
+            final[run.host] = [note for note in notes if not isinstance(note, _Setback)]
+        _emit_grouped(final)
+        pending[:] = [run for run in pending if setbacks[run.host]]
+        return [run.host for run in pending]
+
+    silence.repeat_after_outages(attempt, "untried files there must be taken back")
+    _emit_grouped(setbacks)
 
 
-def _take_back_together(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> None:
-    outcomes = run_concurrently(lambda run: list(_on_host(run, undo, approval)), runs, workers=OPENING)
+def _emit_grouped(notes_by_host: Mapping[str, Sequence[Note]]) -> None:
+    """Emit each note once, with the names of all its hosts."""
     hosts: dict[Note, list[str]] = defaultdict(list)
-    for run, notes in zip(runs, outcomes, strict=True):
+    for host, notes in notes_by_host.items():
         for note in dict.fromkeys(notes):
-            hosts[note].append(run.host)
+            hosts[note].append(host)
     for note, names in hosts.items():
         emit_note(Note(f"{first(names, 20)}: {note}", note.level))
 
@@ -59,8 +73,8 @@ def _on_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
         except RecordError:
             raise
         except RunbookError as error:
-            paths = paths_of(writes)
-            yield Note.warning(f"{_STAYS} {first(paths, 6)}, which could not be taken back: {error.message}")
+            kind = _Setback if isinstance(error, HostUnreachable) else Note
+            yield kind.warning(f"{_STAYS} {first(paths_of(writes), 6)}, which could not be taken back: {error.message}")
     state = undo[run.host]
     for restart in state.restarts:  # of a later chapter, for a file that an earlier one has written
         if restart.label not in undo.daemons(run.host) and restart.record == run.record and not restart.has_begun:
@@ -99,6 +113,8 @@ def _of_daemon(
     results = apply_rollback_steps(run, steps, approval)
     if restored := paths_with(Status.CHANGED, steps, results):
         yield Note(f"{daemon.label} was not restarted, so its files were taken back: {first(restored, 6)}")
+    if lost := [result for result in results if result.status is Status.UNREACHABLE]:
+        raise HostUnreachable(lost[0].summary)
     staying = {path: write.irreversible for write in writes if not write.has_copies for path in write.paths}
     for step, result in zip(steps, results, strict=True):
         if result.status not in (Status.OK, Status.CHANGED):

@@ -38,6 +38,8 @@ LIFETIME = 40.0
 """Seconds for which a silence holds after its last probe."""
 OUTAGE = 180.0
 """Seconds for which a silent host is awaited if a rollback is owed to it, or if a transfer would be lost."""
+REPEATS = 2
+"""How often work is repeated for hosts that have returned. A host may fall silent again."""
 
 Probe = Callable[[], bool]
 """Tries a host again, and returns whether it has answered."""
@@ -114,7 +116,20 @@ def list_silent_hosts() -> set[str]:
     return {silence.host for silence in _read_all()}
 
 
-def await_return(hosts: Collection[str], reason: str) -> None:
+def repeat_after_outages(attempt: Callable[[], Collection[str]], reason: str) -> None:
+    """Call `attempt`, which returns the hosts that it could not reach. Call it again when one of them answers.
+
+    So the work on the other hosts comes first. While a host is awaited, a note gives `reason`.
+    """
+    missed = attempt()
+    for _ in range(REPEATS):
+        _await_return(missed, reason)
+        if list_silent_hosts().issuperset(missed):
+            return
+        missed = attempt()
+
+
+def _await_return(hosts: Collection[str], reason: str) -> None:
     """Wait until the silent ones among `hosts` answer.
 
     The wait ends `OUTAGE` seconds after the latest silence began, however often it is called. A note gives `reason`.
