@@ -133,7 +133,7 @@ programs:
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
   getent: {short: "s:i", long: "", source: "glibc 2.17, getent(1)"}
-  tar: {short: "cxzphOPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
+  tar: {short: "cxzphOPf:C:T:", long: "strip-components= no-same-owner numeric-owner hard-dereference no-recursion exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
   setfacl: {short: "b", long: "", source: "acl 2.2.51, setfacl(1)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
   getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}

@@ -8,6 +8,10 @@ from dataclasses import dataclass
 from typing import Self
 
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact
+from runbook.facts.files import text_of
+from runbook.facts.host import HostFacts
+
+MOUNTS = "/proc/mounts"
 
 
 @dataclass(frozen=True)
@@ -50,6 +54,17 @@ exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "$@\""""
 def _space(row: str) -> DiskSpace:
     kind, *numbers, mount = row.split(maxsplit=6)
     return DiskSpace(mount, kind, *(0 if number == "-" else int(number) for number in numbers))
+
+
+def read_mounts(host: HostFacts) -> dict[str, list[str]]:
+    """Return the options of each mount point; of mounts at one place, the last counts. Raises FactUnknown."""
+    lines = (line.split() for line in (text_of(host, MOUNTS) or "").splitlines())
+    return {unescape_mount(words[1]): words[3].split(",") for words in lines}
+
+
+def unescape_mount(path: str) -> str:
+    """Return a path of /proc/mounts or /etc/fstab without its octal escapes. Source: getmntent(3)."""
+    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)
 
 
 @dataclass(frozen=True)

@@ -36,6 +36,7 @@ from runbook.facts.processes import ProcessDetails
 from runbook.facts.system import ReaderId
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
+from runbook.operations.backup.data.mount_point import MountedDirectory
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
@@ -518,6 +519,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
     """Return the scripts that save and restore the database, configuration and data directories."""
     server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
     directory = backup_data.AppDirectory("node1", "/opt/a b")
+    mounted = MountedDirectory("node1", "/opt/a b", "0" * 64)
     return {
         "query of MySQL": server.ping_script(),
         "dump": server.dump_script(SqlItem("table", "x", "y")),
@@ -534,6 +536,8 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "archive of the configuration": backup_configuration.archive_script(site, listed=True),
         "archive of a data directory": BEATING + directory.archive_script(listed=True),
         "unpacking of a data directory": with_input(directory.unpack_script()),
+        "unpacking in a mount point": with_input(mounted.unpack_script()),
+        "swap in a mount point": mounted.swap_script(datetime(2026, 1, 1, tzinfo=UTC)),
         "placing of a data directory": directory.place_script(),
         "mark of a data directory": directory.mark_script(),
         "end of the mark of a data directory": directory.unmark_script(),

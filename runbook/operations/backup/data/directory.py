@@ -1,7 +1,7 @@
 """A data directory on its host: its state, and the scripts that pack, unpack and switch it.
 
 A restore unpacks into `PATH.runbook-restoring`. From before its first switch until after its last, each of its
-directories has the file `PATH.runbook-switching` beside it.
+directories has the file `PATH.runbook-switching` beside it. A mount point cannot be renamed: see `mount_point.py`.
 
 Sources: tar(1) and sparse.c of GNU; tar.spec of Red Hat, which adds `--xattrs` to tar 1.26.
 """
@@ -15,8 +15,8 @@ from datetime import datetime
 from pathlib import PurePosixPath
 
 from runbook.facts.containers import running_containers
-from runbook.facts.disks import Disk, DiskSpace
-from runbook.facts.files import PathStatus, RealPath
+from runbook.facts.disks import MOUNTS, Disk, DiskSpace, read_mounts
+from runbook.facts.files import FileText, PathStatus, RealPath, text_of
 from runbook.operations.backup.archives import list_script
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
 from runbook.remote.engine.step import check_path
@@ -34,13 +34,17 @@ _SYSTEM = (
 _SHARED = ("/home", "/tmp", "/var/log", "/var/tmp")
 """Directories that are never the data of one app, although one below them may be."""
 
-MOUNT_POINT_HINT = "restore it to another path with --into, then stop the app and copy the files back"
-"""How to get the data of a directory back that cannot be moved aside."""
+INNER_MOUNT_HINT = "unmount it for the restore, or restore to another path with --into and copy the files back"
+"""How to get the data of a directory back that has a further file system mounted within it."""
+
+WORK = ".runbook-restore"
+"""The directory in which a restore works within a mount point. No archive has it."""
+WORK_STAGED, WORK_SWITCH = f"{WORK}/restoring", f"{WORK}/switching"
 
 _STAGED, _MARK = ".runbook-restoring", ".runbook-switching"
 _TRAILER = 1 << 14
 """Bytes after an archive that have the warnings of tar, filled up with zeros."""
-_XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for pattern in ATTRIBUTES)])
+XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for pattern in ATTRIBUTES)])
 
 # By default, headers have the time of access and tar's process id, as do the sparse formats after 0.0: an unchanged
 # directory would be stored again. tar 1.26 reads holes to find them, and prints nothing meanwhile, hence the beats.
@@ -48,7 +52,8 @@ _XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for patte
 _ARCHIVE = """\
 pack() {{
   LC_ALL=C tar -cf - --hard-dereference --numeric-owner --format=posix --sparse --sparse-version=0.0 {xattrs} \\
-    --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime -C {directory} . 2>&1 >&3 &
+    --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime \\
+    --exclude={work} -C {directory} . 2>&1 >&3 &
   packer=$!
   (
     exec >/dev/null 3>&-
@@ -112,7 +117,9 @@ class DirectoryState:
     """A data directory on its host.
 
     resolved: its real path. kind: `directory`, `other` or `absent`. marked: a restore has begun to switch it.
-    staged: a restore has unpacked beside it.
+    staged: a restore has unpacked for it. inner_mounts: the mount points below it.
+    switching: None, unless a restore has exchanged only some entries of a mount point. Then the digest of the archive
+    that was unpacked for that, or empty if the switch cannot be continued.
     """
 
     resolved: str
@@ -120,6 +127,8 @@ class DirectoryState:
     marked: bool
     staged: bool
     disk: DiskSpace
+    inner_mounts: tuple[str, ...] = ()
+    switching: str | None = None
 
     @property
     def is_mount_point(self) -> bool:
@@ -158,12 +167,18 @@ class AppDirectory:
 
     def archive_script(self, *, listed: bool = False) -> str:
         """Return the sh text that prints the list of its files if `listed`, its archive, and then the warnings."""
-        listing = f"cd {quote(self.path)} || exit 1\n{list_script('.')}" if listed else ""
-        return listing + _ARCHIVE.format(directory=quote(self.path), xattrs=_XATTRS, trailer=_TRAILER)
+        archive = _ARCHIVE.format(directory=quote(self.path), work=WORK, xattrs=XATTRS, trailer=_TRAILER)
+        if not listed:
+            return archive
+        return f"cd {quote(self.path)} || exit 1\n" + list_script(".", [f"*/{WORK}", f"*/{WORK}/*"]) + archive
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`."""
-        return _UNPACK.format(staged=quote(self.staged.path), xattrs=_XATTRS)
+        return _UNPACK.format(staged=quote(self.staged.path), xattrs=XATTRS)
+
+    def name_former(self, now: datetime) -> str:
+        """Return the path at which a restore at this time keeps the former content."""
+        return f"{self.path}.before-restore-{now:%Y%m%dT%H%M%SZ}"
 
     def mark_script(self) -> str:
         """Return the sh text that gives `staged` its label of SELinux, and notes that the switch begins."""
@@ -171,7 +186,7 @@ class AppDirectory:
 
     def swap_script(self, now: datetime) -> str:
         """Return the sh text that moves it aside, and `staged` into its place."""
-        aside = quote(f"{self.path}.before-restore-{now:%Y%m%dT%H%M%SZ}")
+        aside = quote(self.name_former(now))
         return _SWAP.format(directory=quote(self.path), staged=quote(self.staged.path), aside=aside)
 
     def place_script(self) -> str:
@@ -187,12 +202,20 @@ class AppDirectory:
         host = hosts.reading(self.host)
         resolved = host.need(RealPath(self.path))
         paths = [PathStatus(resolved + suffix) for suffix in ("", _MARK, _STAGED)]
-        host.load([*paths, Disk(resolved)])
+        host.load([*paths, Disk(resolved), FileText(MOUNTS)])
         present, mark, staged = map(host.value, paths)
         kind = "absent"
         if present is not None:
             kind = "directory" if present.kind == "directory" else "other"
-        return DirectoryState(resolved, kind, mark is not None, staged is not None, host.need(Disk(resolved)))
+        inner = tuple(sorted(mount for mount in read_mounts(host) if mount.startswith(f"{resolved}/")))
+        state = DirectoryState(resolved, kind, mark is not None, staged is not None, host.need(Disk(resolved)), inner)
+        if kind != "directory" or not state.is_mount_point:
+            return state
+        is_staged = host.value(PathStatus(f"{resolved}/{WORK_STAGED}")) is not None
+        digest = text_of(host, f"{resolved}/{WORK_SWITCH}")
+        if digest is None:
+            return replace(state, staged=is_staged)
+        return replace(state, marked=True, staged=is_staged, switching=digest.strip() if is_staged else "")
 
     def mounts(self, hosts: Hosts) -> list[str]:
         """Return the real paths to which the running containers of its host may write. Raises FactUnknown."""

@@ -18,7 +18,8 @@ from runbook._util.wording import size
 from runbook.errors import BackupError, HostUnreachable, StepFailed
 from runbook.events import Note
 from runbook.facts.disks import DiskUsage
-from runbook.operations.backup.data.directory import MOUNT_POINT_HINT, AppDirectory, DirectoryState, objection_to
+from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, WORK, AppDirectory, DirectoryState, objection_to
+from runbook.operations.backup.data.mount_point import MountedDirectory
 from runbook.operations.backup.data.saving import DataSurvey
 from runbook.operations.backup.data.summary import TreeSummary
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -52,6 +53,11 @@ class DataTarget:
     state: DirectoryState
     covers: dict[AppDirectory, DirectoryState]
     apps: set[str]
+
+    @property
+    def is_continued(self) -> bool:
+        """Whether an interrupted restore has unpacked this entry in a mount point, and has begun to switch to it."""
+        return isinstance(self.directory, MountedDirectory) and self.state.switching == self.directory.digest
 
 
 @dataclass(frozen=True)
@@ -105,13 +111,24 @@ class DataPart(RestorablePart):
                 switched.append(target)
             elif target.state.staged:
                 notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
-        if any(target.state.kind != "absent" for target in replaced):
+        mounted = [target.directory for target in replaced if target.state.is_mount_point]
+        if any(target.state.kind != "absent" and not target.state.is_mount_point for target in replaced):
             notes.append(
                 Note.warning(
                     "no backup undoes a restore of data: stop the app and move DIRECTORY.before-restore-TIME back"
                 )
             )
         question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
+        if mounted:
+            question += f", or in a mount point DIRECTORY/{WORK}/before-restore-TIME"
+        notes += [
+            Note.warning(
+                f"{directory} is a mount point: its files move to {WORK}/before-restore-TIME within it, which no "
+                "backup saves. To undo the restore, stop the app and move them back. If the app rejects or changes "
+                f"files that are not its own, move {WORK} to another disk before you start it"
+            )
+            for directory in mounted
+        ]
         table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
         requests = (GateRequest(RESTORE_DATA, question, table),) if rows else ()
         return DataPlan(tuple(differences), requests, tuple(notes), replaced, switched)
@@ -142,6 +159,8 @@ class DataPart(RestorablePart):
         assert isinstance(plan, DataPlan)
         reasons = {}
         for target in plan.replaced:
+            if target.is_continued:
+                continue
             if not self._has_attributes(backup, target, self._unpack(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
         require(self._unused(target) for target in plan.replaced)  # unpacking may have taken hours
@@ -154,6 +173,8 @@ class DataPart(RestorablePart):
             self._run(target, target.directory.swap_script(now), "replace")
         for target in plan.replaced:  # a restored directory may have brought a link
             self._require_in_place(target)
+            if target.is_continued:
+                self._require_as_saved(backup, target)
         for target in (*plan.replaced, *plan.switched):
             self._run(target, target.directory.unmark_script(), "finish")
         return reasons
@@ -180,6 +201,12 @@ class DataPart(RestorablePart):
             if not target.directory.contains(resolved):
                 message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
                 raise BackupError(message, "restore again: the plan then names that directory")
+
+    def _require_as_saved(self, backup: Backup, target: DataTarget) -> None:
+        """Raise StepFailed if the files of a directory differ from the backup after a continued switch."""
+        if target.directory.summary(self.hosts) != self._summary(backup, target):
+            message = f"{target.directory} differs from the backup: it was changed after a restore was interrupted"
+            raise StepFailed(message, "restore again: that moves its files aside too")
 
     def _saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
         """Return the apps of each selected directory. Raises BackupError for an unknown app or host."""
@@ -218,8 +245,10 @@ class DataPart(RestorablePart):
             if outer := next((target for target in targets if target.directory.contains(resolved)), None):
                 outer.covers[directory] = state
                 outer.apps |= saved[directory]
-            else:
-                targets.append(DataTarget(resolved, directory.entry, state, {directory: state}, saved[directory]))
+                continue
+            if state.is_mount_point:
+                resolved = MountedDirectory(resolved.host, resolved.path, backup.entry(directory.entry).sha256)
+            targets.append(DataTarget(resolved, directory.entry, state, {directory: state}, saved[directory]))
         return targets
 
     def _require_finished(self, backup: Backup, directory: AppDirectory) -> None:
@@ -249,6 +278,10 @@ class DataPart(RestorablePart):
             return difference(ABSENT, "create")
         if target.state.kind == "other":
             return difference("no directory")
+        if target.is_continued:
+            return difference("half restored", _FINISH)
+        if target.state.switching is not None:
+            return difference("half restored")
         try:
             current = directory.summary(self.hosts)
         except (BackupError, StepFailed) as error:  # it is kept, so no copy is needed
@@ -285,12 +318,12 @@ class DataPart(RestorablePart):
         return Precondition(f"nothing writes to {directory}", evaluate)
 
     def _is_replaceable(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
-        """Check that it can be moved, and that its disk has room."""
-        host = target.directory.host
-        for state in target.covers.values():
-            if target.directory.contains(AppDirectory(host, state.disk.mount)):
-                text = f"{state.disk.mount} is a mount point, which cannot be moved aside"
-                return CheckOutcome(False, text, hint=MOUNT_POINT_HINT, final=True)
+        """Check that it holds no further file system, and that its disk has room."""
+        if mounts := target.directory.examine(self.hosts).inner_mounts:
+            text = f"{mounts[0]} is mounted within it, and cannot be moved aside"
+            return CheckOutcome(False, text, hint=INNER_MOUNT_HINT, final=True)
+        if target.is_continued:
+            return CheckOutcome(True, "the data is already unpacked")
         return self._has_room(backup, plan, target)
 
     def _has_room(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
@@ -298,7 +331,7 @@ class DataPart(RestorablePart):
         host = target.directory.host
         needed, free = 0, target.directory.examine(self.hosts).disk.available
         for other in plan.replaced:
-            if (other.directory.host, other.state.disk.mount) != (host, target.state.disk.mount):
+            if (other.directory.host, other.state.disk.mount) != (host, target.state.disk.mount) or other.is_continued:
                 continue
             needed += backup.entry(other.entry).size
             if other.state.staged:  # what an interrupted restore has unpacked is removed

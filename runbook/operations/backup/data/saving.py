@@ -13,7 +13,7 @@ from runbook.errors import HostTimeout, HostUnreachable, StoreFull
 from runbook.facts.files import DirectoryEntries
 from runbook.facts.host import HostFacts
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, is_log
-from runbook.operations.backup.data.directory import MOUNT_POINT_HINT, AppDirectory, objection_to
+from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, AppDirectory, objection_to
 from runbook.operations.backup.links import is_below
 from runbook.operations.backup.mounts import LiveMount, find_containers, list_mounts
 from runbook.remote.hosts import Hosts
@@ -37,7 +37,7 @@ class DataSurvey:
         self._names = names
         self._owners: dict[AppDirectory, set[str]] = {}  # also of those that could not be examined
         self._marked: set[AppDirectory] = set()
-        self._mount_points: set[AppDirectory] = set()
+        self._inner_mounts: set[str] = set()
         self._incomplete: set[str] = set()  # the apps that may have data outside their saved directories
         self._unreachable: dict[str, str] = {}
         self._uncovered: list[str] = []
@@ -63,8 +63,9 @@ class DataSurvey:
             text += f"; half restored: {first(sorted(map(str, self._marked)), 5)}"
         if self._running:
             text += f"; the copy may be inconsistent, because {', '.join(sorted(self._running))} runs"
-        if mount_points := sorted(map(str, self._mount_points.intersection(self.directories))):
-            text += f"; a restore cannot replace a mount point ({first(mount_points, 5)}): {MOUNT_POINT_HINT}"
+        if self._inner_mounts:
+            mounts = first(sorted(self._inner_mounts), 5)
+            text += f"; a restore refuses a mount within a data directory ({mounts}): {INNER_MOUNT_HINT}"
         return text
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
@@ -205,8 +206,7 @@ class DataSurvey:
                 self._unreachable[directory.host] = error.message
             self.lacks[directory.item] = error.message
             return None
-        if state.is_mount_point:
-            self._mount_points.add(directory)
+        self._inner_mounts.update(f"{directory.host}:{mount}" for mount in state.inner_mounts)
         if state.marked:
             self._marked.add(directory)
             if state.kind != "directory":

@@ -36,6 +36,8 @@ class TreeSummary:
         """Read an archive. Raises what `archives.members` does."""
         files = total = fingerprint = attributes = 0
         for path, member, content in members(chunks, name):
+            if member.isdir() and str(path) == "lost+found":  # it comes with a file system; its files count
+                continue
             # From 8 GiB of data on, `member.size` of a sparse file leaves out the holes.
             length = int(member.pax_headers.get("GNU.sparse.size", member.size))
             digest = _digest(member, content, length) if content else member.linkname

@@ -11,7 +11,7 @@ from runbook._util.wording import first, size
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
 from runbook.causes.thresholds import share_of
 from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.disks import Disk, DiskSpace, QuickUsage
+from runbook.facts.disks import Disk, DiskSpace, QuickUsage, read_mounts, unescape_mount
 from runbook.facts.files import text_of
 from runbook.findings import Finding, Severity
 from runbook.services.overview.rules.directories import (
@@ -203,9 +203,8 @@ def _room(cluster: ClusterReading, host: str, disk: UsedDisk, resource: Resource
 
 @host_rule(Area.HOST, "read-only mounts", READ_ONLY)
 def writable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find file systems in use that are mounted read-only. Source: proc(5); of mounts at one place, the last counts."""
-    lines = (line.split() for line in (text_of(host, "/proc/mounts") or "").splitlines())
-    options = {_unescaped(words[1]): words[3].split(",") for words in lines}
+    """Find file systems in use that are mounted read-only. Source: proc(5)."""
+    options = read_mounts(host)
     for disk in used_disks(cluster.site, host):
         if "ro" in options.get(disk.space.mount, ()):
             evidence = f"{disk.space.mount} has the option ro; it holds {disk.contents[0].name}"
@@ -231,7 +230,7 @@ def _mounted_at_boot(host: HostFacts) -> Iterator[PurePosixPath]:
     for line in (text_of(host, "/etc/fstab") or "").splitlines():
         match line.split():
             case [device, mount, _, options, *_] if not device.startswith("#") and "noauto" not in options.split(","):
-                yield PurePosixPath(_unescaped(mount))
+                yield PurePosixPath(unescape_mount(mount))
 
 
 @host_rule(Area.HOST, "data in memory", IN_MEMORY, foresees=True)
@@ -245,10 +244,6 @@ def durable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         if space.type in ("tmpfs", "ramfs"):
             evidence = f"{path} holds {content.name}, and {space.mount} is a {space.type}"
             yield IN_MEMORY.finding(host.name, evidence, directory=path, mount=space.mount)
-
-
-def _unescaped(path: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)
 
 
 def log_sizes(site: Site, host: HostFacts) -> dict[str, int]:

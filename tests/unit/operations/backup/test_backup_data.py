@@ -9,6 +9,7 @@ import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import nullcontext
+from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 from types import SimpleNamespace
@@ -17,6 +18,7 @@ from typing import Any
 import pytest
 
 from runbook.errors import BackupError, CheckFailed, HostUnreachable, NotReady, StepFailed
+from runbook.facts import disks
 from runbook.operations.backup.data import part as data_part
 from runbook.operations.backup.data.beside import DataBeside
 from runbook.operations.backup.data.part import DataPart
@@ -34,6 +36,7 @@ pytestmark = pytest.mark.slow
 
 HOSTS = 2
 TAR = shutil.which("tar")
+MV = shutil.which("mv")
 
 
 @pytest.fixture
@@ -191,18 +194,160 @@ def test_settings_that_mysql_mounts_are_named(part: DataPart, app: dict[str, Any
     ]
 
 
-def test_a_mount_point_is_named_when_it_is_saved(
-    part: DataPart, server: SshServer, directory: Path, tmp_path: Path
+def test_a_mount_within_a_directory_is_named_when_it_is_saved(
+    part: DataPart, directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert "mount point" not in part.preview()
-    server.program("df", f"echo; echo xfs 9 9 4096000000 9 9 {quote(str(directory))}")
+    mounts = tmp_path / "mounts"
+    monkeypatch.setattr(disks, "MOUNTS", str(mounts))
+    escaped = str(directory).replace(" ", "\\040")
+    mounts.write_text(f"/dev/b {escaped} xfs rw 0 0\n/dev/c {escaped}2 xfs rw 0 0\n")
+    assert "mount" not in part.preview().replace(str(directory), "")
+    mounts.write_text(f"/dev/b {escaped}/a\\040b xfs rw 0 0\n")
     backup = saved(part, tmp_path / "store")
-    assert f"cannot replace a mount point (node1:{directory})" in backup.manifest.parts["data"]["text"]
+    assert f"a mount within a data directory (node1:{directory}/a b)" in backup.manifest.parts["data"]["text"]
     (directory / "twin").unlink()
-    with pytest.raises(CheckFailed, match="is a mount point"):
+    with pytest.raises(CheckFailed, match="a b is mounted within it"):
         restored(part, backup)
     restored(beside(part, directory.with_name("copy")), backup)
     assert directory.with_name("copy").joinpath("twin").exists()
+
+
+def describe_tree(top: Path) -> dict[str, object]:
+    """Return the mode and content of everything in a directory, except for what a restore keeps there."""
+    paths = {str(path.relative_to(top)): path for path in (top, *top.rglob("*"))}
+    return {
+        name: (path.lstat().st_mode, path.is_file() and hash(path.read_bytes()))
+        for name, path in paths.items()
+        if not name.startswith((".runbook-restore", "lost+found"))
+    }
+
+
+def set_free_space(server: SshServer, mount: Path, free: int) -> None:
+    server.program("df", f"echo; echo ext4 9 9 {free} 9 9 {quote(str(mount))}")
+
+
+@dataclass
+class MountPoint:
+    """A mount point that was changed after its backup, with the results of `describe_tree` before and after."""
+
+    path: Path
+    backup: Backup
+    saved: dict[str, object]
+    changed: dict[str, object]
+
+    def list_former(self) -> list[dict[str, object]]:
+        return [describe_tree(path) for path in sorted(self.path.glob(".runbook-restore/*"))]
+
+
+@pytest.fixture
+def mounted(part: DataPart, server: SshServer, directory: Path, tmp_path: Path) -> MountPoint:
+    set_free_space(server, directory, 10**9)
+    for name in (".hidden", "-n"):
+        (directory / name).write_text("saved")
+    directory.chmod(0o2750)
+    backup, before = saved(part, tmp_path / "store"), describe_tree(directory)
+    for name in (".hidden", "..later"):
+        (directory / name).write_text("later")
+    (directory / "lost+found").mkdir()
+    directory.chmod(0o755)
+    return MountPoint(directory, backup, before, describe_tree(directory))
+
+
+def interrupt_move(part: DataPart, server: SshServer, backup: Backup, number: int, tmp_path: Path) -> None:
+    """Restore with an `mv` that moves one entry at a time, and fails from the rename with this number on."""
+    server.program(
+        "mv",
+        f"""count() {{ echo >> {tmp_path}/moves; [ "$(wc -l < {tmp_path}/moves)" -lt {number} ] || exit 1; }}
+        [ "$2" = -t ] || {{ count; exec {MV} "$@"; }}
+        target=$3; shift 4
+        for entry; do count; {MV} -n -t "$target" -- "$entry"; done""",
+    )
+    with pytest.raises(StepFailed):
+        restored(part, backup)
+    (server.home / "bin/mv").unlink()
+
+
+def test_the_entries_of_a_mount_point_are_exchanged(part: DataPart, mounted: MountPoint, tmp_path: Path) -> None:
+    staying = (mounted.path, mounted.path / "lost+found")
+    inodes = [path.stat().st_ino for path in staying]
+    assert ".runbook-restore/before-restore-TIME" in restored(part, mounted.backup).notes[-1]
+    assert (describe_tree(mounted.path), mounted.list_former()) == (mounted.saved, [mounted.changed])
+    assert [path.stat().st_ino for path in staying] == inodes
+    assert list(mounted.path.parent.iterdir()) == [mounted.path]
+    later = saved(part, tmp_path / "store")
+    assert later.manifest.complete
+    assert later.manifest.parts["data"]["sizes"] == mounted.backup.manifest.parts["data"]["sizes"]
+
+
+@pytest.mark.parametrize(
+    "number", [n if n in (4, 11) else pytest.param(n, marks=pytest.mark.long(part="variants")) for n in range(2, 14)]
+)
+def test_rerun_continues_in_a_mount_point_without_further_space(
+    part: DataPart, mounted: MountPoint, server: SshServer, tmp_path: Path, number: int
+) -> None:
+    """The renames: 1 begins the switch, 2 to 7 move aside, 8 names the former content, and 9 to 13 move in."""
+    interrupt_move(part, server, mounted.backup, number, tmp_path)
+    mounted.path.with_name("data.runbook-switching").unlink()  # as if the disk were in a new host
+    assert part.half_restored(mounted.backup)
+    set_free_space(server, mounted.path, 0)
+    assert list(summaries(restored(part, mounted.backup)).values()) == ["finish the interrupted restore"]
+    assert (describe_tree(mounted.path), mounted.list_former()) == (mounted.saved, [mounted.changed])
+    assert not part.half_restored(mounted.backup)
+
+
+@pytest.mark.long(part="variants")
+@pytest.mark.parametrize("number", [8, 9])
+def test_what_is_written_to_a_half_restored_mount_point_is_kept(
+    part: DataPart, mounted: MountPoint, server: SshServer, tmp_path: Path, number: int
+) -> None:
+    interrupt_move(part, server, mounted.backup, number, tmp_path)
+    (mounted.path / ".hidden").write_text("meanwhile")
+    if number == 9:
+        with pytest.raises(StepFailed, match="was changed after a restore was interrupted"):
+            restored(part, mounted.backup)
+        assert part.half_restored(mounted.backup)
+    restored(part, mounted.backup)
+    assert (describe_tree(mounted.path), mounted.list_former()[0]) == (mounted.saved, mounted.changed)
+    assert sorted(path.read_text() for path in mounted.path.rglob(".hidden")) == ["later", "meanwhile", "saved"]
+
+
+@pytest.mark.long(part="variants")
+@pytest.mark.parametrize("number", [4, 11])
+def test_another_backup_replaces_a_half_restored_mount_point(
+    part: DataPart, mounted: MountPoint, server: SshServer, tmp_path: Path, number: int
+) -> None:
+    other = saved(part, tmp_path / "store")
+    interrupt_move(part, server, mounted.backup, number, tmp_path)
+    assert saved(part, tmp_path / "store").manifest.parts["data"]["unfinished"]
+    assert list(summaries(restored(part, other)).values()) == ["move aside and restore"]
+    assert describe_tree(mounted.path) == mounted.list_former()[0] == mounted.changed
+
+
+@pytest.mark.long(part="variants")
+def test_recovered_files_are_data(part: DataPart, mounted: MountPoint, tmp_path: Path) -> None:
+    recovered = mounted.path / "lost+found/#12"
+    recovered.write_text("recovered")
+    backup = saved(part, tmp_path / "store")
+    recovered.unlink()
+    restored(part, backup)
+    assert recovered.read_text() == "recovered"
+    restored(part, mounted.backup)
+    assert len(list(mounted.path.glob(".runbook-restore/*/lost+found/#12"))) == 1
+
+
+@pytest.mark.long(part="variants")
+def test_a_mount_point_needs_room_and_no_link_is_followed_there(
+    part: DataPart, mounted: MountPoint, server: SshServer, tmp_path: Path
+) -> None:
+    (tmp_path / "other/restoring").mkdir(parents=True)
+    (mounted.path / ".runbook-restore").symlink_to(tmp_path / "other")
+    with pytest.raises(StepFailed, match="is a symbolic link"):
+        restored(part, mounted.backup)
+    assert list((tmp_path / "other").rglob("*")) == [tmp_path / "other/restoring"]
+    set_free_space(server, mounted.path, 10**6)
+    with pytest.raises(CheckFailed, match="MB needed"):
+        restored(part, mounted.backup)
+    assert describe_tree(mounted.path) == mounted.changed
 
 
 def test_directory_is_moved_aside_and_restored(part: DataPart, backup: Backup, directory: Path) -> None:

@@ -1,0 +1,108 @@
+"""Restore a data directory that is a mount point: it cannot be renamed, so its entries are exchanged.
+
+All work is done on its own file system, in `PATH/.runbook-restore`, so that each move is one rename(2):
+
+1. The archive is unpacked into `restoring`, and read back.
+2. The file `switching` gets the archive's digest. While it exists, the directory is half restored.
+3. The entries move into `moving-aside`, which then becomes `before-restore-TIME`.
+4. The entries of `restoring` move into place, the directory gets its saved attributes, and `switching` is removed.
+
+A rerun with the same archive continues at 3 or 4, and needs no further space. With another archive it begins at 1.
+Only `restoring` is ever deleted. An empty `lost+found` stays in place: mklost+found(8) has reserved blocks for it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from runbook.operations.backup.data.directory import WORK, WORK_STAGED, WORK_SWITCH, XATTRS, AppDirectory
+from runbook.remote.ssh.shell import quote
+
+# The app can write to the directory, so root follows no link there.
+_PREPARE = """\
+d={directory}; w=$d/{work}; s=$d/{staged}; switch=$d/{switch}; out=$w/moving-aside
+for path in "$w" "$s" "$switch" "$switch.new" "$out" "$w/attributes.tar" "$w/former.tar"; do
+  [ ! -L "$path" ] || {{ echo "$path is a symbolic link: remove it" >&2; exit 1; }}
+done
+[ -d "$w" ] || mkdir -m 700 "$w" || exit 1
+"""
+_INVALIDATE = """\
+if [ -e "$switch" ]; then true > "$switch" && sync || exit 1; fi
+"""
+# `find` passes the names in batches. Its dots show that it makes progress.
+_SWAP = """\
+set -e
+cat >/dev/null
+aside={aside}; digest={digest}
+[ -d "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
+entries() {{
+  from=$1; shift
+  find "$from" -mindepth 1 -maxdepth 1 ! -name {work} ! '(' -name lost+found -type d -empty ')' "$@"
+}}
+move() {{ entries "$1" -printf . -exec mv -n -t "$2" -- {{}} +; }}
+pack_attributes() {{ tar -cf - --numeric-owner --format=posix {xattrs} --no-recursion -C "$1" . > "$2"; }}
+set_attributes() {{
+  setfacl -b "$1" 2>/dev/null || true
+  tar -xpf - --numeric-owner {xattrs} -C "$1" < "$2"
+}}
+if [ "$(cat "$switch" 2>/dev/null)" != "$digest" ]; then
+  pack_attributes "$s" "$w/attributes.tar"
+  pack_attributes "$d" "$w/former.tar"
+  mkdir -p "$out"
+  echo "$digest" > "$switch.new"
+  sync
+  mv -T "$switch.new" "$switch"
+  sync
+fi
+if [ -d "$out" ]; then
+  while [ -e "$aside" ] || [ -e "$aside.newer" ]; do aside=$aside+; done
+  move "$d" "$out"
+  left=$(entries "$d" -print -quit)
+  if [ -n "$left" ]; then  # written since an interrupted restore moved its namesake
+    mkdir "$aside.newer"
+    move "$d" "$aside.newer"
+    left=$(entries "$d" -print -quit)
+  fi
+  [ -z "$left" ] || {{ echo "$left could not be moved aside" >&2; exit 1; }}
+  set_attributes "$out" "$w/former.tar"
+  sync
+  mv -T "$out" "$aside"
+  sync
+fi
+if [ -e "$s/lost+found" ] && [ ! -e "$d/lost+found" ]; then mv -nT "$s/lost+found" "$d/lost+found"; fi
+if [ -n "$(entries "$s" -name lost+found)" ]; then rmdir "$d/lost+found" 2>/dev/null || true; fi
+move "$s" "$d"
+set_attributes "$d" "$w/attributes.tar"
+sync
+rm "$switch"
+sync
+rm -rf "$s" "$w/attributes.tar" "$w/former.tar"
+"""
+
+
+@dataclass(frozen=True)
+class MountedDirectory(AppDirectory):
+    """A mount point, and the `digest` of the archive that is restored there."""
+
+    digest: str
+
+    @property
+    def staged(self) -> AppDirectory:
+        """The directory within it, into which a restore unpacks."""
+        return AppDirectory(self.host, f"{self.path}/{WORK_STAGED}")
+
+    def name_former(self, now: datetime) -> str:
+        return f"{self.path}/{WORK}/before-restore-{now:%Y%m%dT%H%M%SZ}"
+
+    def unpack_script(self) -> str:
+        """Return the sh text that unpacks its input into `staged`. An earlier switch can then not be continued."""
+        return self._prepare_script() + _INVALIDATE + super().unpack_script()
+
+    def swap_script(self, now: datetime) -> str:
+        """Return the sh text that moves its entries aside, and those of `staged` in; or that continues to do so."""
+        aside = quote(self.name_former(now))
+        return self._prepare_script() + _SWAP.format(aside=aside, digest=quote(self.digest), work=WORK, xattrs=XATTRS)
+
+    def _prepare_script(self) -> str:
+        return _PREPARE.format(directory=quote(self.path), work=WORK, staged=WORK_STAGED, switch=WORK_SWITCH)
