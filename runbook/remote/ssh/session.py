@@ -366,6 +366,7 @@ class SshSession:
         """Open and return a channel. If the open connection turns out to be dead, reconnect: nothing was sent yet.
 
         If sshd refuses the channel, as it does beyond MaxSessions, log in once more. The other channels keep working.
+        So does a transfer on a connection that has only stalled.
         """
         if self._is_connected:
             try:
@@ -373,12 +374,22 @@ class SshSession:
             except paramiko.ChannelException:
                 self._set_connection_aside()
             except channels.BROKEN:
-                self.close()
+                self._drop_connections_without_transfer()
         self._ensure_logged_in(watchdog)
         try:
             return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _seconds_until(watchdog.deadline)))
         except paramiko.ChannelException as error:
             raise self._build_no_shell_error(f"sshd opened no session ({error.text})") from error
+
+    def _drop_connections_without_transfer(self) -> None:
+        """Close the connections, but set aside those that carry a transfer: they have their own time limit."""
+        connections = [*self._set_aside, *filter(None, [self._connection])]
+        self._connection, self._set_aside = None, []
+        for connection in connections:
+            if connection.is_connected and connection.transport.carries_transfer:
+                self._set_aside.append(connection)
+            else:
+                connection.close()
 
     def _set_connection_aside(self) -> None:
         """Stop using the connection for new channels. Close all that were set aside, and have no open channel."""
@@ -499,9 +510,8 @@ class SshSession:
                 if on_progress:
                     on_progress(done, total)
 
-            self._ensure_logged_in(watchdog)
             try:
-                with self._open_sftp() as sftp:
+                with self._open_sftp(watchdog) as sftp:
                     return self._send_file(sftp, upload, total, watchdog.deadline, progress)
             except paramiko.SFTPError as error:
                 raise StepFailed(
@@ -510,19 +520,20 @@ class SshSession:
                 ) from error
 
     @contextmanager
-    def _open_sftp(self) -> Iterator[paramiko.SFTPClient]:
+    def _open_sftp(self, watchdog: Watchdog) -> Iterator[paramiko.SFTPClient]:
         """Yield an SFTP client, and close it afterwards. Raises StepFailed if the host has no SFTP."""
+        channel = self._open_channel(watchdog)
         try:
-            sftp = self._transport.open_sftp_client()
-        except paramiko.SSHException as error:
-            if not self._is_connected:
-                raise
-            raise StepFailed(f"{self.name} offers no SFTP ({error})", "enable `Subsystem sftp` in sshd") from error
-        assert sftp is not None
-        try:
+            try:
+                channel.invoke_subsystem("sftp")
+                sftp = paramiko.SFTPClient(channel)
+            except paramiko.SSHException as error:
+                if not self._is_connected:
+                    raise
+                raise StepFailed(f"{self.name} offers no SFTP ({error})", "enable `Subsystem sftp` in sshd") from error
             yield sftp
         finally:
-            channels.close(sftp.sock)
+            channels.close(channel)
 
     def _send_file(
         self, sftp: paramiko.SFTPClient, upload: Upload, total: int, deadline: float, on_progress: Progress | None

@@ -154,7 +154,7 @@ class Dialogue:
     """A running script that answers its input piece by piece. Methods raise what `read_stream` does.
 
     `exclusive`: as in `write_stream`. A cut connection looks to the script like the end of its input.
-    `on_stall` is called after each `STALL` seconds of silence. It may raise an error, which ends the wait.
+    `on_stall` is called after each `STALL` seconds of silence, if the host answers. Its error ends the wait.
     """
 
     def __init__(
@@ -333,7 +333,9 @@ class _Stream:
         if idle > self._silence and not self.has_ended:
             message = f"{self.place}: no progress for {duration(self._silence)} after {size(self._done)}"
             raise HostTimeout(message, "check the host (load, disk, a hanging mount), then run again")
-        if self.on_stall and not self.has_ended and min(idle, time.monotonic() - self._stalled) > STALL:
+        has_stalled = not self.has_ended and min(idle, time.monotonic() - self._stalled) > STALL
+        # In an outage of the network, a script of `on_stall` would time out, which closes the connection.
+        if self.on_stall and has_stalled and cast(Transport, channel.get_transport()).is_answering:
             self.on_stall()
             self._stalled = time.monotonic()
         return self._unframed(data)

@@ -194,13 +194,23 @@ class Transport(paramiko.Transport):
         """Keep the connection through an outage of the network while `channel` is open: a transfer cannot resume."""
         with self.lock:
             self._transfers = (channel, *(other for other in self._transfers if not other.closed))
-        if isinstance(self.sock, paramiko.Channel):  # the connection to a jump host carries this one
+        if isinstance(self.sock, _Tunnel):  # the connection to a jump host carries this one
             cast(Transport, self.sock.get_transport()).protect_transfer(channel)
+
+    @property
+    def carries_transfer(self) -> bool:
+        """Whether a channel of `protect_transfer` is open."""
+        return any(not channel.closed for channel in self._transfers)
+
+    @property
+    def is_answering(self) -> bool:
+        """Whether the server has sent anything since the last keepalive message."""
+        return cast(_Packetizer, self.packetizer).silent_rounds == 0
 
     def _send_keepalive(self, limit: float) -> None:
         """Runs in the thread of the connection, at most every IDLE seconds. An error there ends the connection."""
         packetizer = cast(_Packetizer, self.packetizer)
-        if any(not channel.closed for channel in self._transfers):
+        if self.carries_transfer:
             limit = max(limit, OUTAGE)
         if packetizer.silent_rounds * IDLE >= limit:
             self.farewell = f"no answer for {limit:g} s"

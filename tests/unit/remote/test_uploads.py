@@ -102,6 +102,19 @@ def test_a_host_that_cannot_store_it_is_named(server: SshServer, session: SshSes
     assert "space" in str(refused.value.hint)
 
 
+def test_an_upload_logs_in_again_after_a_refused_channel(
+    server: SshServer, session: SshSession, artifact: Upload
+) -> None:
+    """sshd refuses a channel beyond MaxSessions."""
+    held = session.start("{ echo ready; read line; echo $line; }\n", soon())
+    assert held.makefile().readline() == "ready\n"
+    server.faults = Faults(refuse_channels=True, times=1)
+    frame, _ = send(session, artifact)
+    assert (frame.status, server.connections) == (0, 2)
+    held.sendall(b"alive\n")
+    assert held.makefile().readline() == "alive\n"
+
+
 def test_a_host_without_sftp_is_named(server: SshServer, session: SshSession, artifact: Upload) -> None:
     server.faults.no_sftp = True
     with pytest.raises(StepFailed, match="offers no SFTP"):
