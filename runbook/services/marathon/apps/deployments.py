@@ -33,7 +33,13 @@ from runbook.services.marathon.apps.completeness import is_rolled_out, task_coun
 from runbook.services.marathon.apps.data import AppTransition, fingerprint, guarded
 from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock, slaves_of
 from runbook.services.marathon.apps.fit import Slaves
-from runbook.services.marathon.apps.replacing import REPLACE, record_start, with_deployments, with_replacement
+from runbook.services.marathon.apps.replacing import (
+    REPLACE,
+    record_start,
+    require_replaceable,
+    with_deployments,
+    with_replacement,
+)
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.validity import require_addressable, require_valid
@@ -313,6 +319,8 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
 
     def require_accepted(self, client: Marathon, state: tuple[App | None, list[AppDifference]]) -> None:
         current, differences = state
+        if current is not None and differences and not self.force:
+            require_replaceable(current)
         if current is None or _changes_definition(differences):
             self._require_valid(current, client.info(), client.apps)
 

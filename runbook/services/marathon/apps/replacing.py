@@ -6,8 +6,10 @@ someone else's.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
 from runbook.errors import RecordError, StepFailed
 from runbook.events import emit
@@ -42,22 +44,38 @@ def with_deployments(marathon: Marathon, app: App) -> App:
 def with_replacement(change: Change, app: App) -> Change:
     """Return `change` with the gate `replace-deployment` if a deployment locks `app`, a result of `with_deployments`.
 
-    Raises StepFailed if that deployment also changes others: cancelling it would leave them half changed.
+    A deployment that also changes others is only named: see `require_replaceable`.
     """
     for deployment in app["deployments"]:
         name = deployment["id"]
-        description = f"deployment {name} of {deployment['version']}, which {_describe_origin(name)}"
-        affected = {*deployment["affectedApps"], *deployment.get("affectedPods", ())}
-        if others := sorted(affected - {app["id"]}):
-            raise StepFailed(
-                f"{app['id']} is locked by the {description}; it also changes {', '.join(others)}",
-                "wait until it ends, or roll it back in `runbook board`; then run it again",
-            )
-        text = f"cancels the unfinished {description}"
+        if lock := _describe_shared_lock(deployment, app):
+            change = replace(change, summary=f"{change.summary}; {lock}")
+            continue
+        text = f"cancels the unfinished {_describe(deployment)}"
         change = replace(change, consequence=change.consequence or f"{app['id']}: {change.summary}")
         change = replace(change.with_gate(REPLACE, f"this {text}"), summary=f"{change.summary}; {text}")
         change = replace(change, actions=(*change.actions, name))
     return change
+
+
+def require_replaceable(app: App) -> None:
+    """Raise StepFailed if a deployment of `app` also changes others: cancelling it would leave them half changed."""
+    for deployment in app["deployments"]:
+        if lock := _describe_shared_lock(deployment, app):
+            raise StepFailed(lock, "wait until it ends, or roll it back in `runbook board`; then run it again")
+
+
+def _describe_shared_lock(deployment: Mapping[str, Any], app: App) -> str | None:
+    """Return how a deployment of several apps locks `app`; None if it changes no other."""
+    affected = {*deployment["affectedApps"], *deployment.get("affectedPods", ())}
+    others = sorted(affected - {app["id"]})
+    if not others:
+        return None
+    return f"{app['id']} is locked by the {_describe(deployment)}; it also changes {', '.join(others)}"
+
+
+def _describe(deployment: Mapping[str, Any]) -> str:
+    return f"deployment {deployment['id']} of {deployment['version']}, which {_describe_origin(deployment['id'])}"
 
 
 def _describe_origin(deployment: str) -> str:

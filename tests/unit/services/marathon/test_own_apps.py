@@ -29,6 +29,7 @@ from runbook.errors import (
 from runbook.facts import Found, Missing, Unknown
 from runbook.records import closing, journal, record
 from runbook.records.history import History
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Status, Verdict
 from runbook.rollout.notebooks import hashes, sources
@@ -40,6 +41,7 @@ from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.apps.fit import as_capacity
+from runbook.services.marathon.apps.replacing import with_replacement
 from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
@@ -631,11 +633,20 @@ def test_a_deployment_is_replaced_only_behind_its_own_gate(cluster: Cluster):
 def test_a_deployment_of_several_apps_is_not_replaced(cluster: Cluster):
     cluster.has({"web": app(cmd="sever")})
     lock(cluster, "d0", "/other")
+    (result,) = cluster.open("verify", {"web": app()}).deploy_own_apps()
+    assert (cluster.statuses, "it also changes /other" in result.summary) == ({"/web": "would change"}, True)
     cluster.open("plan", {"web": app()}).deploy_own_apps()
     assert cluster.statuses == {"/web": "failed"}
     with pytest.raises(ApplyFailed, match="it also changes /other"):
         cluster.open("apply", {"web": app()}, yes=True).deploy_own_apps()
     assert cluster.changes == []
+
+
+def test_no_gate_offers_to_cancel_a_deployment_of_several_apps():
+    """One may begin while a gate waits, and thus after `require_accepted`."""
+    deployment = {"id": "d0", "version": VERSION, "affectedApps": ["/web", "/other"]}
+    change = with_replacement(Change("update"), {"id": "/web", "deployments": [deployment]})
+    assert (tuple(change.gates), change.actions) == ((), ())
 
 
 def test_a_deployment_that_no_gate_named_is_not_forced(cluster: Cluster):
