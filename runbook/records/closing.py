@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 
 KERNELS_END = 10.0
 """Seconds to wait for the Jupyter kernels of a killed rollout."""
+ORPHANS_END = 1800.0 + KERNELS_END
+"""The same before a record is continued: a kernel may roll back for `TIMEOUT` of `rollout/kernels/stopping.py`."""
 
 
 def close(directory: Path, note: Callable[[str], None] = print_note) -> History:
@@ -150,27 +152,46 @@ def close_as_last_process(directory: Path, notify: str | None) -> None:
         close_abandoned(directory, evidence, notify)
 
 
+def _read_processes(directory: Path) -> list[list[ProcessIdentity]]:
+    """Return the processes of each attempt, its launcher first. Empty if the journal cannot be read."""
+    by_attempt: list[list[ProcessIdentity]] = []
+    try:
+        for entry in journal.read(directory / journal.NAME):
+            if "process" not in entry:
+                continue
+            if not by_attempt or entry["event"] == "attempt_started":
+                by_attempt.append([])
+            by_attempt[-1].append(ProcessIdentity(**entry["process"]))
+    except (OSError, RecordError, *journal.MALFORMED):
+        return []
+    return by_attempt
+
+
 def _evidence_of_death(directory: Path, apart_from: ProcessIdentity | None = None) -> str | None:
     """Return the evidence that all processes writing the record have ended; None if any may still be running."""
-    try:
-        entries = journal.read(directory / journal.NAME)
-        processes = [ProcessIdentity(**entry["process"]) for entry in entries if "process" in entry]
-        ends = [process.ended() for process in processes if process != apart_from]
-    except (OSError, RecordError, *journal.MALFORMED):
-        return None
+    ends = [process.ended() for attempt in _read_processes(directory) for process in attempt if process != apart_from]
     if not ends or None in ends:
         return None
     return "; ".join(dict.fromkeys(filter(None, ends)))
 
 
-def _has_launcher_ended(directory: Path) -> bool:
-    """Return whether the process that began the last attempt is known to have ended."""
-    try:
-        entries = journal.read(directory / journal.NAME)
-        starts = [entry for entry in entries if entry["event"] in ("record_opened", "attempt_started")]
-        return bool(starts) and ProcessIdentity(**starts[-1]["process"]).ended() is not None
-    except (OSError, RecordError, *journal.MALFORMED):
-        return False
+def _await_orphans(directory: Path) -> None:
+    """If the launcher of the last attempt has ended, wait up to ORPHANS_END seconds for its kernels, and say so."""
+    from runbook._util.concurrency import poll  # imports asyncio, which the readers of records do not need
+
+    by_attempt = _read_processes(directory)
+    if not by_attempt:
+        return
+    launcher, *others = by_attempt[-1]
+    if not launcher.ended():
+        return
+    orphans = [process for process in others if process.machine == launcher.machine and not process.ended()]
+    if orphans:
+        print_note(
+            f"the rollout was killed, and its kernel (process {orphans[-1].pid}) still runs, perhaps to roll back; "
+            f"waiting up to {ORPHANS_END // 60:.0f} minutes until it ends"
+        )
+    poll(lambda: all(process.ended() for process in orphans), seconds=ORPHANS_END)
 
 
 def resumable(directory: Path) -> History:
@@ -178,12 +199,10 @@ def resumable(directory: Path) -> History:
 
     Raises RecordError if the record is still being written, was modified or did not fail.
     """
-    from runbook._util.concurrency import poll  # imports asyncio, which the readers of records do not need
-
-    if record.is_record(directory) and not record.is_closed(directory) and _has_launcher_ended(directory):
-        # The kernels of a killed rollout end by themselves, and that of an apply closes the record.
-        evidence = poll(lambda: _evidence_of_death(directory), seconds=KERNELS_END)
-        if evidence and not record.is_closed(directory):
+    is_sealed = record.is_closed(directory) and os.path.lexists(directory / SEAL)
+    if record.is_record(directory) and not is_sealed:
+        _await_orphans(directory)  # they end by themselves, and that of an apply closes the record
+        if (evidence := _evidence_of_death(directory)) and not record.is_closed(directory):
             close_abandoned(directory, evidence)
     verified = verification.verify(directory)
     if not verified.ok:

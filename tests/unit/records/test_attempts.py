@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
+from runbook.rollout.kernels import stopping
 from runbook.site import Site
 from tests.support.samples.records import SITE, Event, begin, chapter, section, small, step, write
 
@@ -295,6 +297,33 @@ def test_record_is_left_alone_while_a_kernel_runs(tmp_path: Path, monkeypatch: p
     write(directory, {"event": "chapter_started", "chapter": "2", "title": "x", "mode": "apply", "process": here.row()})
     assert list(closing.close_dead(tmp_path)) == []
     assert not any(name.startswith(files.TEMPORARY) for name in files.names(directory))
+
+
+@pytest.mark.parametrize("stage", ["rollback", "seal", "hung"])
+def test_resume_waits_while_an_orphaned_kernel_lives(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], stage: str
+) -> None:
+    here = ProcessIdentity.here()
+    directory = left_by(tmp_path, ProcessIdentity(here.pid, here.machine, here.started + 1), monkeypatch)
+    kernel = {"event": "chapter_started", "chapter": "2", "title": "x", "mode": "apply", "process": here.row()}
+    write(directory, kernel)
+    if stage == "seal":
+        closing.close_abandoned(directory)
+        (directory / SEAL).rename(tmp_path / SEAL)
+
+    def end_kernel(ask, *, seconds, **options):
+        assert seconds > stopping.TIMEOUT
+        assert not ask()
+        if stage == "seal":
+            (tmp_path / SEAL).rename(directory / SEAL)
+        if stage != "hung":
+            monkeypatch.setattr(ProcessIdentity, "ended", lambda process: "it ended")
+        return ask()
+
+    monkeypatch.setattr(concurrency, "poll", end_kernel)
+    with pytest.raises(RecordError, match="may still be running") if stage == "hung" else nullcontext():
+        assert closing.resumable(directory).outcome is Outcome.DIED
+    assert f"process {here.pid}" in capsys.readouterr().err
 
 
 def test_resume_waits_for_the_kernel_that_is_closing_the_record(
