@@ -67,7 +67,7 @@ PULL_FAILS = _revealed(
     follows=Area.REGISTRY,
 )
 PULLS = (REGISTRY_REFUSES, IMAGE_MISSING, PULL_FAILS)
-"""A line reveals only the last. `_classify_pull` tells them apart, and the table in `docker_errors` has the hints."""
+"""A line reveals only the last. The tables in `docker_errors` tell them apart, and have the hints."""
 _OF_CHAPTER_7 = ("pull.credentials", "pull.no-image")
 """The errors whose hints do not fit a task: it uses neither the login nor the local images of that chapter."""
 REVEALED = (
@@ -196,20 +196,12 @@ def _is_pull(message: str) -> bool:
 
 def _find_pull_cause(output: str) -> KnownCause:
     """Return the cause of a failed pull, with the hint for Docker's error."""
-    cause = _classify_pull(output)
+    name = docker_errors.find_task_id(output)
+    cause = next((pull for pull in PULLS if pull.id == name), PULL_FAILS)
     known = docker_errors.find_known(output)
     if known is None or known.id in _OF_CHAPTER_7:
         return cause
     return replace(cause, hint=f"{known.cause}: {known.hint}")
-
-
-def _classify_pull(output: str) -> KnownCause:
-    """Return the cause that gives a failed pull its id. Scripts match that, so it does not depend on the hints."""
-    if re.search(r"[Uu]nauthorized|authentication required|no basic auth credentials|40[13] [A-Z]", output):
-        return REGISTRY_REFUSES
-    if re.search(r"not found|manifest unknown|does not exist", output):
-        return IMAGE_MISSING
-    return PULL_FAILS
 
 
 def _by_status(state: str, message: str) -> KnownCause:

@@ -10,6 +10,8 @@ from runbook.services.registry import proxy
 
 SOURCE = "messages of dockerd 20.10.24; original manual, 7.5"
 _TRUST = "run section 7.2: it makes Docker on this host trust the registry"
+_NO_LOGIN = r"no basic auth credentials|[Uu]nauthorized|authentication required"
+_NOT_FOUND = r"not found|manifest unknown"
 
 
 def _known(name: str, pattern: str, cause: str, hint: str) -> KnownCause:
@@ -59,7 +61,7 @@ KNOWN: tuple[KnownCause, ...] = (
     ),
     _known(
         "credentials",
-        r"no basic auth credentials|[Uu]nauthorized|authentication required",
+        _NO_LOGIN,
         "the registry requires a user and a password, and got none or wrong ones",
         "correct registry.user and registry.password, then run section 7.3; for manual use, run docker login",
     ),
@@ -146,15 +148,24 @@ TRANSIENT_ERRORS = tuple(
 )
 """The known errors that may disappear without intervention."""
 
-NO_SUCH_IMAGE = re.compile(
-    r"not found|manifest unknown|name unknown|does not exist or no pull access|repository name not known"
-)
+NO_SUCH_IMAGE = re.compile(rf"{_NOT_FOUND}|name unknown|does not exist or no pull access|repository name not known")
 """Docker's message for an image missing from the registry. It proves that Docker reaches and trusts the registry."""
+
+TASK_IDS = {
+    "app.pull-denied": re.compile(rf"{_NO_LOGIN}|40[13] [A-Z]"),
+    "app.image-missing": re.compile(rf"{_NOT_FOUND}|does not exist"),
+}
+"""The ids of a task's failed pull, in order of precedence. Scripts match them, so they do not depend on `KNOWN`."""
 
 
 def find_known(output: str) -> KnownCause | None:
     """Return the known error in the output of Docker, if there is one."""
     return next((failure for failure in KNOWN if failure.pattern and failure.pattern.search(output)), None)
+
+
+def find_task_id(output: str) -> str | None:
+    """Return the id in `TASK_IDS` for the output of Docker, if there is one."""
+    return next((name for name, pattern in TASK_IDS.items() if pattern.search(output)), None)
 
 
 def explain(output: str) -> tuple[str, str | None]:
