@@ -18,7 +18,7 @@ needs_zookeeper = Need("ZooKeeper", IS_INSTALLED)
 @pytest.mark.long(part="variants")
 @needs_zookeeper
 def test_each_row_of_the_runbook_copies_the_znodes(capsys: pytest.CaptureFixture[str]) -> None:
-    backup_znodes.main(["--znodes", "300", "--rounds", "1", "--no-zk-shell", "--no-save"], standalone_mode=False)
+    backup_znodes.main(["--znodes", "300", "--rounds", "2", "--no-zk-shell", "--no-save"], standalone_mode=False)
     assert "Znodes: 300" in capsys.readouterr().out
 
 
