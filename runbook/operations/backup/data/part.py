@@ -335,7 +335,7 @@ class DataPart(RestorablePart):
                 continue
             needed += backup.entry(other.entry).size
             if other.state.staged:  # what an interrupted restore has unpacked is removed
-                free += self.hosts.reading(host).need(DiskUsage(other.directory.staged.path))
+                free += self.hosts.reading(host).value(DiskUsage(other.directory.staged.path)) or 0
         return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)
 
 
