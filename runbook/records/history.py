@@ -435,7 +435,7 @@ class History:
         self.started = self.started or entry["time"]
         self.finished = entry["time"]
         match entry["event"]:
-            case "step" | "check" | "gate" | "gate_expected" | "change_started":  # first: the most frequent
+            case "step" | "check" | "gate" | "gate_expected" | "change_started" | "active_check":  # the most frequent
                 self._section(entry).add(entry)
             case "would_send" | "sent" | "returned":
                 if "text" in entry:

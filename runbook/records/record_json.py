@@ -12,6 +12,7 @@ from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import NO_END, UNKNOWN, ChapterHistory, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
+from runbook.records.section_history import list_active_checks
 from runbook.remote.modes import Verdict
 
 WORDS: Mapping[int, Mapping[str, str]] = {
@@ -85,6 +86,7 @@ def seal(data: bytes) -> bytes:
 def _since_format_4(history: History) -> dict[str, Any]:
     expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(history.sections)]
     optional = {"plan": history.inputs["plan"], "retried": history.inputs["retried"], "expected_gates": expected}
+    optional["active_checks"] = list_active_checks(history.sections)  # no record before format 8 has any
     return {"scope": Coverage.of(history).row(), **{name: value for name, value in optional.items() if value}}
 
 

@@ -10,6 +10,7 @@ from runbook._util.wording import plural
 from runbook.outcomes import Outcome
 from runbook.records.grouping import result_of
 from runbook.records.journal import Entry
+from runbook.remote.active_checks import WriteState
 from runbook.remote.executions.execution import Execution, ExecutionLog
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Status, Verdict
 
@@ -25,6 +26,7 @@ class SectionHistory:
     `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
     `begun` has the hosts on which a change was started, `begun_at` the times by host and label.
     `executions` are its scripts and requests. `is_interrupted`: a stop of its chapter has cut it short.
+    `active_checks` are the events on what its tests write (`runbook.remote.active_checks`).
     """
 
     number: str
@@ -46,6 +48,7 @@ class SectionHistory:
     begun_at: dict[tuple[str, str], str] = field(default_factory=dict, kw_only=True, repr=False)
     executions: ExecutionLog = field(default_factory=ExecutionLog, kw_only=True, repr=False)
     is_interrupted: bool = field(default=False, kw_only=True)
+    active_checks: list[Entry] = field(default_factory=list, kw_only=True, repr=False)
     _of_steps: dict[int, tuple[Execution, ...]] = field(default_factory=dict, repr=False, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
 
@@ -64,6 +67,8 @@ class SectionHistory:
                 self.checks.append(event)
             case "gate":
                 self.gates.append(event)
+            case "active_check":
+                self.active_checks.append(event)
             case "gate_expected":
                 self.expected.append(event)
             case "change_started":
@@ -208,6 +213,31 @@ def describe_gate(gate: Entry) -> str:
     outage = ", OUTAGE" if gate["outage"] else ""
     approvers = f", {gate['approvers']} approvers" if "approvers" in gate else ""
     return f"{gate['name']} in {gate['section']}{outage}{approvers}: {gate['question']}"
+
+
+def list_active_checks(sections: Iterable[SectionHistory]) -> list[Entry]:
+    """Return what the tests of these sections write, each once, in the furthest `state` that it has reached."""
+    order = list(WriteState)
+    furthest: dict[str, Entry] = {}
+    for event in (event for section in sections for event in section.active_checks):
+        earlier = furthest.get(event["text"], event)
+        furthest[event["text"]] = max(earlier, event, key=lambda entry: order.index(entry["state"]))
+    return [{name: event[name] for name in ("service", "subject", "text", "state")} for event in furthest.values()]
+
+
+def describe_active_checks(sections: Iterable[SectionHistory]) -> list[str]:
+    """Return a line for the tests that a plan foresees, one for those that ran, and one for those without an answer."""
+    headings = {
+        WriteState.PLANNED: "Tests that the apply may run (not counted as changes)",
+        WriteState.DONE: "Tests that ran (not counted as changes)",
+        WriteState.BEGUN: "Tests that were begun, and may have written",
+    }
+    checks = list_active_checks(sections)
+    lines = []
+    for state, heading in headings.items():
+        if texts := [check["text"] for check in checks if check["state"] == state]:
+            lines.append(f"{heading}: {'; '.join(texts)}")
+    return lines
 
 
 def last_runs(sections: Iterable[SectionHistory]) -> list[SectionHistory]:

@@ -18,6 +18,7 @@ from runbook.outcomes import Outcome
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.section_history import describe_active_checks
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd
 from runbook.views.marks import MARKS
@@ -71,10 +72,11 @@ class Summary:
         return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options or self.read_only else [])]
 
     def remarks(self) -> list[str]:
-        """Return the lines below the table: `earlier` failures, `limits`, `commands`, and a plan's gates."""
+        """Return the lines below the table: `earlier` failures, `limits`, `commands`, tests, and a plan's gates."""
         failures = [line for run in self.earlier for line in run.describe_replaced_failures(())]
         commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
-        return [*failures, *self.limits(), *commands, *map(str, expected_approvals(self.chapter.sections))]
+        tests = describe_active_checks([*self.earlier, *self.chapter.sections])
+        return [*failures, *self.limits(), *commands, *tests, *map(str, expected_approvals(self.chapter.sections))]
 
     def __rich__(self) -> Table:
         table = Table(

@@ -15,7 +15,7 @@ from runbook.facts.cache import AnswerStore, cache
 
 Result = TypeVar("Result")
 
-_PASSING = ("progress", "stored", "sent", "returned")
+_PASSING = ("progress", "stored", "sent", "returned", "active_check")
 """The events that are never held back. A value is stored only once, and what was sent cannot be dropped."""
 
 _held: events.HeldEvents | None = None

@@ -14,6 +14,7 @@ from runbook.records.briefing.whole import briefing
 from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History, expected_gates
 from runbook.records.journal import Entry
+from runbook.records.section_history import list_active_checks
 from runbook.views.lines import plain
 from runbook.views.tables import WIDEST
 
@@ -64,6 +65,7 @@ class Finished:
             "limits": self._limits(),
             "notes": history.notes,
             "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
+            "active_checks": list_active_checks(history.sections),
         }
 
     def _failures(self) -> list[tuple[ChapterHistory, str]]:

@@ -39,6 +39,7 @@ def leaves_no_trace(lab: Lab, ask: Ask, site: Site, operate: Operate) -> Iterato
 def test_cluster_takes_over_and_recovers(operate: Operate, drill: str, host: str, affected: set[str]) -> None:
     planned = operate("failover_drill", mode="plan", drill=drill, host=host)
     assert not planned.steps()
+    assert planned.having("active_check", subject="/runbook-canary", state="planned")
     (expected,) = planned.having("gate_expected")
     journal = operate("failover_drill", drill=drill, host=host)
     assert journal.having("gate", name=f"drill-{drill}", answer="approved", plan=expected["plan"])

@@ -33,7 +33,7 @@ from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.marathon.daemon.stalls import none_stalled
 from runbook.services.marathon.daemon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.zookeeper.marathon import canary
+from runbook.services.zookeeper.marathon import canary, foresee_canary
 from runbook.site import HostParameters, Role, Site
 from runbook.site.arguments import HostNames, Metavar, OperationArguments, one_of
 from runbook.site.roles import ROLES
@@ -113,6 +113,7 @@ class FailoverDrill(Operation):
         if self.mode is not Mode.APPLY:
             if healthy.holds and self.mode is Mode.PLAN:
                 self._approved_scenario()
+                foresee_canary(self.site, self.mode)
             self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
             return healthy
         scenario = self._approved_scenario()

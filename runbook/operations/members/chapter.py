@@ -47,7 +47,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.versions.review import require_installable
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.marathon import canary
+from runbook.services.zookeeper.marathon import canary, foresee_canary
 from runbook.site import HostParameters
 from runbook.site.arguments import Names, OperationArguments
 from runbook.site.roles import ROLES
@@ -200,6 +200,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     @section("8", "Marathon starts tasks")
     def marathon_works(self) -> CheckResult:
         """Run the canary of chapter 1 (`runbook.services.zookeeper.marathon.canary`)."""
+        foresee_canary(self.site, self.mode)
         result = canary(self.site, self.mode, self.hosts().approval, active=self.may_act)
         if self.mode is Mode.APPLY and self._is_complete:
             Conclusion(f"✓ All daemons take part. From now on, use {self.site.file}").record()

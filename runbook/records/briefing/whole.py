@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from runbook.records import journal
 from runbook.records.briefing import approvals, changes, failures, gaps, gates, next_command, notes, operations
 from runbook.records.briefing.shown import ShownRecord
+from runbook.records.section_history import describe_active_checks
 from runbook.views.lines import Line, paragraphs
 
 
@@ -55,8 +56,10 @@ def _parts_or_reasons(parts: Callable[[ShownRecord], list[Line]], record: ShownR
 
 def _subject(record: ShownRecord) -> Iterator[Line]:
     if record.history.operation:
-        return operations.lines(record)
-    return changes.lines(record)
+        yield from operations.lines(record)
+    else:
+        yield from changes.lines(record)
+    yield from map(Line, describe_active_checks(record.history.sections))
 
 
 def _remarks(record: ShownRecord) -> list[Line]:

@@ -39,7 +39,7 @@ from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, ScaledApp
 from runbook.services.marathon.apps.own_apps import NAMED, undeclared
-from runbook.services.marathon.apps.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed
+from runbook.services.marathon.apps.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed, declare_kill
 from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.daemon import restore_guard, stalls, steps
 from runbook.services.marathon.daemon.checks import Instances, MarathonFramework, StoredState, can_spare
@@ -378,6 +378,7 @@ class MarathonChapter(ChapterWithApps):
         if self.mode is not Mode.VERIFY and (reason := remembered.why_not_due()):
             return self.check(claim, lambda: CheckOutcome.not_evaluated(reason, routine=remembered.has_passed))
         if self.mode is Mode.PLAN:
+            declare_kill(name).foresee(self.mode)
             self._foresee_crash(name)
         if self.mode is not Mode.APPLY:
             return self._skipped(name, "the drill kills a task and runs in mode apply only", routine=True)
@@ -540,7 +541,8 @@ class MarathonChapter(ChapterWithApps):
             with Marathon.of(self.site) as marathon:
                 return drill.replaced(marathon.app(temporary.COMMAND), pid)
 
-        return self._prove("a task that crashes comes back", replaced, deadline=120.0, again=again)
+        kill = declare_kill(temporary.COMMAND)
+        return self._prove("a task that crashes comes back", replaced, deadline=120.0, again=again, also=[kill])
 
     def _drill(self, name: str) -> CrashDrill | None:
         with Marathon.of(self.site) as marathon:

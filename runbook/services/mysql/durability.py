@@ -14,6 +14,7 @@ import pandas as pd
 
 from runbook.errors import RunbookError
 from runbook.events import Note, emit_note
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
 from runbook.remote.gates.request import GateRequest
@@ -25,7 +26,7 @@ from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.drill_kills import note_kill
-from runbook.services.marathon.apps.recovery import KILL, NOT_COUNTED, as_reviewed
+from runbook.services.marathon.apps.recovery import KILL, NOT_COUNTED, as_reviewed, declare_kill
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import app_id, tied_to
 from runbook.services.mysql import checks
@@ -89,6 +90,8 @@ class DurabilityTest:
             check(DURABILITY, partial(checks.proved_earlier, row, place), mode=mode)
             return
         if mode is Mode.PLAN and self.hosts.targets.include(host):
+            self._test_row.foresee(mode)
+            self._test_kill.foresee(mode)
             request = self._request(place) if place else self._request_before_deployment()
             self.hosts.approval.foresee(request.name, request.question, request.evidence)
         skipped(mode, host, STEP, "the test kills the server and runs in mode apply only", routine=True)
@@ -113,12 +116,16 @@ class DurabilityTest:
         container = DataHost.ask(self.hosts).of_task(place.task)
         place = replace(place, container=container.short)
         begin_change(place.host, STEP)
-        with place.server(self._site).session(Account.of_app(self._site), self._site.mysql.database) as session:
+        server, account = place.server(self._site), Account.of_app(self._site)
+        with server.session(account, self._site.mysql.database) as session, self._test_row.writing():
             written = checks.write_row(session, record, place.task)
         began = time.monotonic()
         event = f"docker kill {place.container} on {place.host} at {datetime.now(UTC):%H:%M:%S} UTC"
         script = f"{note_kill(place.task)}{MAIN}docker kill {quote(container.id)}"
+        self._test_kill.begin()
         output = self.hosts.only(place.host).run_recorded(STEP, script)[place.host]
+        if output.ok:
+            self._test_kill.confirm()
         if output.error is not None:
             event += f" (unknown whether it was executed: {output.error.message})"
         if output.ok or output.error is not None:
@@ -158,6 +165,14 @@ class DurabilityTest:
     def _request_before_deployment(self) -> GateRequest:
         task = f"the task of {app_id(self._site.mysql.app)} after its deployment"
         return _request(data_host(self._site).name, task, ", ".join(host_data(mysql_app(self._site))))
+
+    @property
+    def _test_row(self) -> ActiveCheck:
+        return ActiveCheck("mysql", checks.TABLE, f"a row in {self._site.mysql.database}.{checks.TABLE}, which stays")
+
+    @property
+    def _test_kill(self) -> ActiveCheck:
+        return declare_kill(self._site.mysql.app)
 
     @property
     def _site(self) -> Site:

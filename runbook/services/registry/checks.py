@@ -23,6 +23,7 @@ from runbook._util.wording import plural, size
 from runbook.errors import NotFound, RunbookError, ServiceError
 from runbook.facts import HostFacts
 from runbook.facts.images import InspectedImage
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.targets import NOT_SELECTED
@@ -318,6 +319,7 @@ def recording_push(hosts: Hosts) -> Iterator[None]:
     if tag is None or hosts.mode is Mode.VERIFY or hosts.targets.selected is not None:
         yield
     elif hosts.mode is Mode.PLAN:
+        _declare_push(site, tag).foresee(hosts.mode)
         if not (is_there := _is_there_if_known(site, tag)):
             _record_push(site, tag, Status.WOULD_CHANGE, uncertain=is_there is None)
         yield
@@ -334,6 +336,12 @@ def recording_push(hosts: Hosts) -> Iterator[None]:
                 _record_push(site, tag, Status.CHANGED)
             raise
         _record_push(site, tag, Status.CHANGED)
+
+
+def _declare_push(site: Site, tag: str) -> ActiveCheck:
+    """Return what `round_trip` writes, also if the registry has the image already."""
+    repository, version = _repository_and_version(tag)
+    return ActiveCheck("registry", repository, f"push and pull of {repository}:{version}")
 
 
 def _record_push(site: Site, tag: str, status: Status, *, uncertain: bool = False) -> None:
@@ -375,6 +383,8 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
     host, label = _host_and_label(site, tag)
     begin_change(host, label)
+    test = _declare_push(site, tag)
+    test.begin()
     ((host, output),) = here.run_recorded(label, round_trip_script(site, tag, name), DEADLINE).items()
     commands = {command.name: command for command in _commands(output)}
     for command in commands.values():
@@ -386,6 +396,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
             raise _RoundTripFailed(f"{command.name} on {host}: {text}", hint, final=final)
     if "pull" not in commands:
         raise _RoundTripFailed(f"{host}: {_no_output(output)}", final=False)
+    test.confirm()
     digest, pulled = commands["push"].digest, commands["pull"].digest
     if not digest or digest != pulled:
         raise _RoundTripFailed(f"pushed {digest}, pulled {pulled}", "check whether two registries share this address")

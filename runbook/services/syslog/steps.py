@@ -15,6 +15,7 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import ParameterError
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
@@ -135,6 +136,10 @@ def daemons(site: Site, host: HostParameters) -> list[str]:
     return [program for program in programs_of(site) if program in programs]
 
 
+TEST_LINES = ActiveCheck("rsyslog", DELIVERY_CHECK, "a line in each daemon's log")
+"""What `delivered` writes."""
+
+
 def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
     """Check that a test line logged under each daemon's tag reaches its log file. The line is not removed."""
     text = f"{DELIVERY_CHECK} {secrets.token_hex(8)}"
@@ -144,8 +149,13 @@ def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
         script = _DELIVER.format(programs=programs, text=quote(text), directory=quote(site.syslog.log_dir))
         return hosts.only(host.name).run(script)[host.name]
 
+    if hosts:
+        TEST_LINES.begin()
+    outputs = run_concurrently(deliver, hosts)
+    if any(output.ok for output in outputs):
+        TEST_LINES.confirm()
     rows = []
-    for host, output in zip(hosts, run_concurrently(deliver, hosts), strict=True):
+    for host, output in zip(hosts, outputs, strict=True):
         missing = values(output.stdout, "missing")
         for program in daemons(site, host):
             fault = output.failure() if not output.ok else "no line within 5 s" if program in missing else ""

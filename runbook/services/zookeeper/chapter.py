@@ -15,11 +15,12 @@ from runbook.events import Note, emit_note
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.logs import LogEnd
 from runbook.findings import Findings
+from runbook.records import record
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
@@ -27,11 +28,11 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.reverting import name_leftover, with_reverted
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
-from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
+from runbook.services.zookeeper.checks import Ensemble, declare_test_znodes, read_alike, written_and_read
 from runbook.services.zookeeper.connection import connection_steps, readers
 from runbook.services.zookeeper.foreign import RevertibleZooCfg, foreign_findings
 from runbook.services.zookeeper.guard import FILES_FIRST
-from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, record_canary, without_restart
+from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, foresee_canary, without_restart
 from runbook.services.zookeeper.member import newest_log
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE
 from runbook.services.zookeeper.rolling import EnsembleStart
@@ -207,6 +208,7 @@ class ZooKeeper(Chapter):
         In plan mode, and in verify mode without active checks, nothing is written. Then the check is that all members
         show the same data.
         """
+        declare_test_znodes(self.site).foresee(self.mode)
         if not self.may_act:
             return self.check("all members have the same data", lambda: read_alike(self.site))
         name = "a znode written through one member is read through another"
@@ -219,25 +221,28 @@ class ZooKeeper(Chapter):
         After a restart of ZooKeeper the leader of Marathon 1.1 may receive no offers (d2iq-archive/marathon#4227). In
         apply mode this is tried only if this chapter restarted a member and Marathon worked before the restart: other
         causes belong to chapters 2 to 4. Without a restart, only the framework is checked. The deployment and the
-        offers are an active check with a temporary app, which a plan and its apply list as a step. Raises CheckFailed,
+        offers are an active check with a temporary app, which a plan and its apply list as a test. Raises CheckFailed,
         and GateRefused if the leader would have to abdicate.
         """
         before = self.stored("marathon") or {}
-        is_resumed = self._chapter_run.scope.attempt > 1
-        restarted = self._restarted or is_resumed  # an earlier attempt may have restarted members
-        if self.mode is Mode.APPLY and not restarted:
+        if self.mode is Mode.APPLY and not (self._restarted or self._has_restarted_earlier()):
             return without_restart(self.site)
         if self.mode is Mode.APPLY and before.get("absent"):
             return self.check(WORKS, lambda: CheckOutcome.not_applicable(before["problem"]))
         if self.mode is Mode.APPLY and before.get("problem"):
             text = f"it did not work before the restart either: {before['problem']}"
             return self.check(WORKS, lambda: CheckOutcome.not_evaluated(text))
-        ran, is_apply = before.get("ran", False), self.mode is Mode.APPLY
-        result = canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=ran, as_step=is_apply)
-        if self.mode is Mode.PLAN and self._restarted and result.holds:
-            step = record_canary(Status.WOULD_CHANGE)
-            display(ApplyResult(step.step, self.mode, (step,)))
-        return result
+        if self._restarted:
+            foresee_canary(self.site, self.mode)
+        return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))
+
+    def _has_restarted_earlier(self) -> bool:
+        """Return whether an earlier attempt of this rollout has begun a change in section 1.2."""
+        if self._chapter_run.scope.attempt == 1:
+            return False
+        runs = [run for run in record.history_of(self.directory).chapters if run.number == self.number]
+        starts = [part for run in runs for part in run.sections if part.number == "1.2"]
+        return any(start.begun or start.has_changed for start in starts)
 
     @section("1.2 logs", "Last lines of each log")
     def show_logs(self, lines: int = _LINES) -> Table:

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 
 from runbook.errors import EndpointUnreachable, NotFound, RunbookError, TunnelFailed
 from runbook.events import Note, emit_note
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
 from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
+from runbook.remote.modes import Mode
 from runbook.services.marathon.apps.deployments import ELECTION, follow
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import AppChange, Marathon
@@ -29,6 +29,7 @@ ABDICATE = "abdicate-marathon"
 """The gate for making Marathon's leader abdicate."""
 CANARY = "/runbook-canary"
 """The temporary app that proves that deployments end and offers arrive. No other app is touched."""
+_CANARY_TEST = ActiveCheck("marathon", CANARY, f"temporary app {CANARY}")
 PATIENCE = 180.0
 """Seconds within which Marathon must work.
 
@@ -40,13 +41,11 @@ REGISTERED = "Marathon's framework is active"
 """The claim of a check that only reads: it does not show that offers arrive."""
 
 
-def canary(
-    site: Site, mode: Mode, approval: Approval, *, active: bool, ran: bool = True, as_step: bool = False
-) -> CheckResult:
+def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: bool = True) -> CheckResult:
     """Check that Marathon's framework is active; with `active`, also that a deployment ends and that offers arrive.
 
     If it does not work in apply mode, the gate `abdicate-marathon` offers to replace its leader. `ran` is as in
-    `MarathonProbe`. `as_step`: record the app `CANARY`, if it is sent, as a step. Raises CheckFailed and GateRefused.
+    `MarathonProbe`. Raises CheckFailed and GateRefused.
     """
     name = WORKS if active else REGISTERED
     probe = MarathonProbe(site, deploy=active, launch=active, ran=ran)
@@ -60,14 +59,12 @@ def canary(
         return check(name, probe.check, mode=mode, deadline=PATIENCE)
     finally:
         probe.clean_up()
-        if as_step and probe.has_written:
-            record_canary(Status.CHANGED)
 
 
-def record_canary(status: Status) -> StepResult:
-    """Record the app `CANARY` as a step, so that a plan and the summary of its apply list it. Return the result."""
-    summary = "create this temporary app to test deployments and offers after the restart, then delete it"
-    return StepResult(Abdication.service, f"app {CANARY}", status, summary).record()
+def foresee_canary(site: Site, mode: Mode) -> None:
+    """In plan mode, list the app `CANARY`, even if Marathon does not work now: it may by the time of the apply."""
+    if site.having("marathon"):
+        _CANARY_TEST.foresee(mode)
 
 
 def without_restart(site: Site) -> CheckResult:
@@ -194,10 +191,11 @@ class MarathonProbe:
         if self._deployment is None:
             is_left_over = marathon.find(CANARY) is not None
             self.has_written = True  # a request without an answer may have arrived
-            if is_left_over:  # Marathon 1.1.1 takes minutes to change a definition and scale to 0 at once
-                self._deployment = marathon.delete(CANARY, force=True)
-            else:
-                self._deployment = marathon.put(self._define_canary(instances=0), force=True)
+            with _CANARY_TEST.writing():
+                if is_left_over:  # Marathon 1.1.1 takes minutes to change a definition and scale to 0 at once
+                    self._deployment = marathon.delete(CANARY, force=True)
+                else:
+                    self._deployment = marathon.put(self._define_canary(instances=0), force=True)
         if any(deployment["id"] == self._deployment.deployment for deployment in marathon.deployments()):
             return CheckOutcome(False, f"{text}; a test deployment of {CANARY} is stuck", hint=hint)
         return CheckOutcome(True, f"{text}; a test deployment of {CANARY} completed")

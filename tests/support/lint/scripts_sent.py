@@ -410,7 +410,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     digest = f"sha256:{'a' * 64}"
     manifest = Manifest("library/x", "", digest, b"", Descriptor("", digest, 1), (Descriptor("", digest, 1),))
     account = mysql_client.Account("root", Secret("secret"))
-    drill = CrashDrill({"cmd": "true"}, {"id": "hello.1", "host": host.address}, site.names)
+    drill = CrashDrill({"id": "/hello", "cmd": "true"}, {"id": "hello.1", "host": host.address}, site.names)
 
     def ask(call: Callable[[Hosts], Any]) -> Callable[[], str]:
         return lambda: asked(site, call)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
@@ -12,6 +12,7 @@ from runbook.chapter import Chapter
 from runbook.errors import DeploymentFailed, ServiceError
 from runbook.events import Note, emit_note
 from runbook.records.summary import Summary
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.first_pass import FreshFactsNeeded
@@ -21,7 +22,7 @@ from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.own_apps import AppRollout
-from runbook.services.marathon.apps.temporary import NoLeftover, TemporaryApp, is_temporary
+from runbook.services.marathon.apps.temporary import NoLeftover, TemporaryApp, declare_app, is_temporary
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, app_id
 from runbook.site.app_chapters import own_apps
@@ -110,17 +111,26 @@ class ChapterWithApps(Chapter):
         return RememberedDrill(self.hosts("marathon"), claim, configuration, again or self.repeats_drills)
 
     def _prove(
-        self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0, again: bool = False
+        self,
+        claim: str,
+        probe: Callable[[], CheckOutcome],
+        deadline: float = 60.0,
+        again: bool = False,
+        *,
+        also: Sequence[ActiveCheck] = (),
     ) -> CheckResult:
         """Check a claim whose `probe` needs the temporary app, which only an apply creates, if that drill is due.
 
-        If the claim does not hold, the app is removed before CheckFailed is raised.
+        `also` is what `probe` writes besides the app. If the claim does not hold, the app is removed before CheckFailed
+        is raised.
         """
         drill = self._remembered(claim, again=again)
         if off := why_off(self.site, drill.again):
             return self.check(claim, lambda: CheckOutcome.not_applicable(off))
         reason = "" if self.mode is Mode.VERIFY else drill.why_not_due()
         if not reason and self.mode is not Mode.APPLY:
+            for test in (declare_app(str(self.TEMPORARY)), *also):
+                test.foresee(self.mode)
             reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"
         if reason:
             routine = self.mode is Mode.VERIFY or drill.has_passed

@@ -23,6 +23,7 @@ import pandas as pd
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
 from runbook.errors import StepFailed
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
@@ -49,6 +50,11 @@ KILL = "kill-task"
 """The gate before the processes of a task are killed."""
 NOT_COUNTED = "a drill is not counted among the changes"
 """Ends the note about a kill: the outcome of a run that only drills is `ok`, with 0 changes."""
+
+
+def declare_kill(app: str) -> ActiveCheck:
+    """Return what `CrashDrill.kill` does to an app."""
+    return ActiveCheck("task", app_id(app), f"kill of a task of {app_id(app)}")
 
 
 def as_reviewed(approval: Approval, request: GateRequest, before_deployment: GateRequest) -> GateRequest:
@@ -109,6 +115,8 @@ class CrashDrill:
         """
         label = f"kill the process of {self.task['id']}"
         begin_change(self.host, label)
+        test = declare_kill(self.app["id"])
+        test.begin()
         script = note_kill(self.task["id"]) + self.script()
         output = hosts.only(self.host).run_recorded(label, script, deadline=30.0)[self.host]
         if output.error is not None:
@@ -117,6 +125,7 @@ class CrashDrill:
         if pid is None:
             reason = output.stderr.strip() or "no process has its id and the app's command"
             raise StepFailed(f"{self.host}: {self.task['id']} not found: {reason}", "check the app's tasks and retry")
+        test.confirm()
         return int(pid)
 
     def script(self) -> str:

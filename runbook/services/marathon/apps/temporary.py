@@ -16,6 +16,7 @@ from runbook.errors import DeploymentFailed
 from runbook.facts import Found, Missing
 from runbook.facts.images import InspectedImage
 from runbook.facts.system import ProgramPath
+from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
@@ -85,6 +86,11 @@ def can_run_clock(hosts: Hosts, image: str) -> bool:
     return all(output.ok for output in outputs.values())
 
 
+def declare_app(name: str) -> ActiveCheck:
+    """Return what a `TemporaryApp` with this id writes."""
+    return ActiveCheck("marathon", name, f"temporary app {name}")
+
+
 def is_temporary(app: Mapping[str, Any]) -> bool:
     """Return whether an app of Marathon is a temporary app of the runbook."""
     return app["id"] in (COMMAND, CONTAINER) and LABELS.items() <= (app.get("labels") or {}).items()
@@ -134,14 +140,17 @@ class TemporaryApp:
             return CheckOutcome.not_evaluated(f"the id of the temporary app, {self.name}, belongs to another app")
         begin_change("marathon", f"temporary app {self.name}")
         try:
-            if not self._requested:  # tasks that a killed run has left would prove nothing
-                _remove(marathon, current)
+            if current is not None and not self._requested:  # tasks that a killed run has left would prove nothing
+                with declare_app(self.name).writing():
+                    _remove(marathon, current)
                 current = None
             fit = Room(lambda: slaves_of(self.site)).take(desired, current, restarts=False)
             if fit.lacks:
                 return CheckOutcome.not_evaluated(f"the temporary app {self.name} {fit}")
             self._requested = True  # before the request: its answer may get lost
-            follow(marathon, marathon.put(desired, force=True), slaves=lambda: slaves_of(self.site))
+            with declare_app(self.name).writing():
+                change = marathon.put(desired, force=True)
+            follow(marathon, change, slaves=lambda: slaves_of(self.site))
         except DeploymentFailed as error:
             return CheckOutcome(False, error.message, hint="fix the cause and run it again", final=True)
         return None

@@ -181,6 +181,9 @@ class MesosMasters(MesosChapter):
         hosts = self.hosts().only(*(host.name for host in self.site.hosts if syslog.daemons(self.site, host)))
         hosts = with_systemd("log lines reach their files", hosts)
 
+        if hosts.managed().selected():
+            syslog.TEST_LINES.foresee(self.mode)
+
         def delivered() -> CheckOutcome:
             if not hosts.managed():
                 return CheckOutcome.not_applicable("no host is selected")

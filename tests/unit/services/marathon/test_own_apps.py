@@ -531,6 +531,18 @@ def test_only_apply_creates_a_temporary_app(cluster: Cluster, mode: str) -> None
     assert cluster.fake.apps == {}
 
 
+def test_summaries_list_the_temporary_app_only_while_its_drill_is_due(cluster: Cluster) -> None:
+    def list_tests(mode: str) -> list[str]:
+        cluster.open(mode, {}).deploy_app()
+        return [line for line in cluster.chapter.finish().remarks() if line.startswith("Tests ")]
+
+    listed = "(not counted as changes): temporary app /runbook-temporary"
+    assert list_tests("verify") == []
+    assert list_tests("plan") == [f"Tests that the apply may run {listed}"]
+    assert list_tests("apply") == [f"Tests that ran {listed}"]
+    assert list_tests("plan") == list_tests("apply") == []
+
+
 def test_a_second_apply_creates_no_temporary_app(cluster: Cluster) -> None:
     assert cluster.open("apply", {}).deploy_app().holds
     cluster.chapter.finish()
@@ -578,6 +590,7 @@ def test_a_full_cluster_gets_no_temporary_app(cluster: Cluster, monkeypatch: pyt
     result = cluster.open("apply", {}).deploy_app()
     assert (result.verdict, cluster.changes) == (Verdict.NOT_EVALUATED, [])
     assert "mem: 32 needed" in result.outcome.text
+    assert cluster.recorded("active_check") == []
 
 
 @pytest.mark.parametrize("image", [Missing(), Unknown("no answer")], ids=repr)

@@ -211,8 +211,11 @@ def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) 
     ],
     ids=["killed", "unknown", "failed"],
 )
-def test_the_kill_of_the_durability_test_is_noted(output: Output, note: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_kill_of_the_durability_test_is_noted(
+    output: Output, note: str, monkeypatch: pytest.MonkeyPatch, emitted
+) -> None:
     hosts, notes = MagicMock(), []
+    hosts.site.mysql.app = "mysql"
     hosts.only.return_value.run_recorded.return_value = {"node1": output}
     for name in ("DataHost", "Account", "checks", "check", "begin_change"):
         monkeypatch.setattr(durability, name, MagicMock())
@@ -223,6 +226,8 @@ def test_the_kill_of_the_durability_test_is_noted(output: Output, note: str, mon
     monkeypatch.setattr(durability, "emit_note", notes.append)
     DurabilityTest(hosts).perform(MagicMock(), "record")
     assert re.fullmatch(note, "\n".join(notes))
+    states = [event["state"] for event in emitted if event.get("subject") == "/mysql"]
+    assert states == (["begun", "done"] if output.ok else ["begun"])
 
 
 @pytest.fixture
@@ -249,6 +254,8 @@ def test_durability_that_was_not_tried_is_skipped(
     events = list(journal.read(chapter.directory / journal.NAME))
     assert [event["name"] for event in events if event["event"] == "gate_expected"] == gates
     assert [event["status"] for event in events if event["event"] == "step"] == ["skipped"]
+    tests = [event["subject"] for event in events if event["event"] == "active_check"]
+    assert tests == (["runbook_proof", "/mysql"] if mode == "plan" else [])
 
 
 def test_password_file_is_kept_while_the_app_names_it(cluster: Cluster) -> None:

@@ -87,7 +87,8 @@ def recording(mode: Mode, selected: frozenset[str] | None = None) -> AbstractCon
 
 
 def steps(emitted: list[events.Event]) -> list[tuple[object, ...]]:
-    return [(step["host"], step["step"], step["status"], step.get("uncertain", False)) for step in emitted]
+    results = [event for event in emitted if event["event"] != "active_check"]
+    return [(step["host"], step["step"], step["status"], step.get("uncertain", False)) for step in results]
 
 
 def refuse(request: str) -> None:
@@ -108,7 +109,17 @@ def test_a_silent_registry_makes_the_plan_uncertain(registry: FakeRegistry, emit
     registry.before = refuse
     with recording(Mode.PLAN):
         assert steps(emitted) == [(*PUSH, "would change", True)]
-    assert "if the registry lacks it" in emitted[0]["summary"]
+    assert "if the registry lacks it" in emitted[-1]["summary"]
+
+
+def test_a_plan_lists_the_push_of_an_image_that_the_registry_has(
+    registry: FakeRegistry, emitted: list[events.Event]
+) -> None:
+    registry.push("lab/userland", "1", "layer")
+    with recording(Mode.PLAN):
+        assert [(event["text"], event["state"]) for event in emitted] == [
+            ("push and pull of lab/userland:1", "planned")
+        ]
 
 
 def test_nothing_is_pushed_to_a_silent_registry(registry: FakeRegistry) -> None:

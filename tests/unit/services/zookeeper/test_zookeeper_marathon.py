@@ -117,14 +117,14 @@ def test_the_canary_of_a_killed_run_is_replaced(mesos: Mesos) -> None:
 @pytest.mark.parametrize(
     ("mode", "start", "listed"),
     [
-        ("plan", Status.WOULD_CHANGE, ["would change"]),
-        ("apply", Status.CHANGED, ["changed"]),
+        ("plan", Status.WOULD_CHANGE, ["planned"]),
+        ("apply", Status.CHANGED, ["begun", "done"]),
         ("plan", Status.OK, []),
         ("apply", Status.OK, []),
         ("verify", Status.WOULD_CHANGE, []),
     ],
 )
-def test_the_canary_is_a_step_only_with_a_restart(
+def test_the_canary_is_listed_only_with_a_restart(
     mesos: Mesos, working_directory, monkeypatch, emitted, mode: str, start: Status, listed: list[str]
 ) -> None:
     on_models(monkeypatch, lambda name: ModelHost())
@@ -135,9 +135,9 @@ def test_the_canary_is_a_step_only_with_a_restart(
         chapter._start_in_turn(SimpleNamespace(roll_out=lambda: started))
         assert chapter.check_marathon().holds
         chapter.close()
-    steps = [event for event in emitted if event["event"] == "step"]
-    assert [step["status"] for step in steps if step["step"] == f"app {CANARY}"] == listed
-    assert bool(changes(fake)) == (listed == ["changed"])
+    tests = [event for event in emitted if event["event"] == "active_check"]
+    assert [test["state"] for test in tests if test["subject"] == CANARY] == listed
+    assert bool(changes(fake)) == ("done" in listed)
     assert not [line for line in changes(fake) if "hello" in line]
 
 

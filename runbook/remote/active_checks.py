@@ -1,0 +1,59 @@
+"""What tests and drills write. It is no change of the desired state, but a plan lists it, and so does its apply.
+
+canary = ActiveCheck("marathon", "/canary", "temporary app /canary")
+canary.foresee(mode)  # where the chapter decides that an apply runs the test
+with canary.writing():  # around the request itself
+    marathon.put(app)
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import StrEnum
+
+from runbook.events import emit
+from runbook.remote.modes import Mode
+
+EVENT = "active_check"
+
+
+class WriteState(StrEnum):
+    """How far the write of a test has come. One that is only `begun` may or may not have arrived."""
+
+    PLANNED = "planned"
+    BEGUN = "begun"
+    DONE = "done"
+
+
+@dataclass(frozen=True)
+class ActiveCheck:
+    """What a test writes to the `subject` of a `service`, such as an app of `marathon`. A summary lists `text`."""
+
+    service: str
+    subject: str
+    text: str
+
+    def foresee(self, mode: Mode) -> None:
+        """In plan mode, record that the apply may run this test. Do nothing in other modes."""
+        if mode is Mode.PLAN:
+            self._record(WriteState.PLANNED)
+
+    @contextmanager
+    def writing(self) -> Iterator[None]:
+        """Record the write as begun before the `with` block, and as done unless that raises. Raises RecordError."""
+        self.begin()
+        yield
+        self.confirm()
+
+    def begin(self) -> None:
+        """Record that the write is about to be sent. Raises RecordError; it must not be sent then."""
+        self._record(WriteState.BEGUN)
+
+    def confirm(self) -> None:
+        """Record that the write is known to have been made."""
+        self._record(WriteState.DONE)
+
+    def _record(self, state: WriteState) -> None:
+        emit(event=EVENT, service=self.service, subject=self.subject, text=self.text, state=state.value)
