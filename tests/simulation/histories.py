@@ -62,6 +62,11 @@ class History(Simulation):
             self.counts[f"applies {'killed' if run.crashed else 'succeeded' if succeeded else 'failed'}"] += 1
         return succeeded
 
+    def _prepare(self, run: Run) -> None:
+        run.runs_tests = bool(self.parameters.marathons)
+        if self._is_plan_current and run.command.mode == "apply" and not run.command.again:
+            run.preceding_plan = self._plan
+
     def _judge_rollout(self, run: Run, succeeded: bool) -> None:
         """If `verify` passes, every process runs with the desired values. So it does after a whole apply."""
         command = run.command
@@ -76,6 +81,8 @@ class History(Simulation):
 def draw_setup(random: Random) -> Setup:
     """Return the beginning of a history."""
     subject = random.choice(list(DAEMONS))
+    if subject == "1":  # a restart of ZooKeeper is followed by a test of Marathon
+        return Setup(subject, Parameters(marathons="1"), web=1, is_history=True)
     return Setup(subject, Parameters(), web=3 * (subject == "3"), is_history=True)
 
 

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from itertools import permutations
 from typing import Any
 
+from tests.support.planned_writes import Write, is_shown
+
 from .model import FIRST_MESOS, IP, IP_COMMAND, MASTER, SLAVE, URL, ZOOKEEPER, Cluster, Process, Task, znode_in
 from .overrides import DECOY, DECOY_PORTS
 from .parameters import Parameters, nodes
@@ -69,6 +71,10 @@ class Judge:
     planned_files: dict[str, dict[str, str]] = field(default_factory=dict)
     """Under a reviewed plan, the files of each host as that plan saw them, or as its apply has left them."""
 
+    plan: Sequence[Entry] | None = None
+    """The journal of the plan that the apply was given, or of one that directly preceded it."""
+    writes: list[Write] = field(default_factory=list)
+
     def __post_init__(self) -> None:
         self._approved: list[tuple[str, str]] = []
         self._announced: list[Entry] = []
@@ -78,6 +84,23 @@ class Judge:
         self._extra: set[str] = set()  # tasks that the command added to an app, to replace others
 
     # changes
+
+    def receive(self, write: Write) -> bool:
+        """Judge a writing request as it reaches a server. Return whether the journal has announced it as a test.
+
+        `planned`: the plan shows it, or else a gate that was approved beyond a reviewed plan.
+        """
+        self.writes.append(write)
+        if self.plan is not None:
+            gates = (entry for entry in self.entries if entry["event"] == "gate" and entry["answer"] == "approved")
+            beyond = (gate for gate in gates if gate["how"] != "--yes" or gate["name"] == "unplanned-change")
+            is_approved = any(write.is_named_by(gate) for gate in beyond)
+            require(is_approved or is_shown(write, self.plan), "planned", f"the plan does not show {write}")
+        is_test = any(write.is_declared_by(entry) and entry["state"] == "begun" for entry in self.entries)
+        if is_test:
+            require(self.may_change != frozenset(), "scope", f"a test sends {write}, outside mode apply")
+            require(write.subject.startswith("/runbook"), "tasks", f"a test sends {write}, which is the operator's")
+        return is_test
 
     @contextmanager
     def acting(self, host: str, what: str) -> Iterator[None]:
@@ -233,6 +256,9 @@ class Judge:
                 self._sent[entry["host"], entry["step"]] = False
             case "returned":
                 self._read_returned(entry)
+            case "active_check" if entry["state"] == "done":
+                has_run = any(write.is_declared_by(entry) for write in self.writes)
+                require(has_run, "record", f"the test '{entry['text']}' is recorded as done, but nothing was sent")
             case "step":
                 self._read_step(entry)
             case "gate" if entry["answer"] == "approved":

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime
 from typing import Any
+
+from tests.support.planned_writes import Write
 
 from .invariants import check_overrides
 from .model import FRAMEWORK, MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, App, Cluster, Host, Task, address_of
@@ -15,6 +17,8 @@ from .parameters import PORTS
 Json = dict[str, Any]
 Acting = Callable[[str, str], AbstractContextManager[None]]
 """Takes a host or service and what is done to it, and returns the context in which the product changes the model."""
+Receiving = Callable[[Write], bool]
+"""Takes each writing request, even one that is refused, and returns whether it belongs to a test."""
 
 EPOCH = 1_700_000_000
 """The time of day, in seconds since 1970, at which the model's clock shows 0."""
@@ -96,13 +100,19 @@ def znodes(cluster: Cluster, path: str) -> dict[str, bytes]:
 class Http:
     """The HTTP servers of the model. `acting` surrounds each request that changes something."""
 
-    def __init__(self, cluster: Cluster, acting: Acting) -> None:
-        self.cluster, self.acting = cluster, acting
+    def __init__(self, cluster: Cluster, acting: Acting, receive: Receiving) -> None:
+        self.cluster, self.acting, self.receive = cluster, acting, receive
 
     def request(self, address: str, port: int, method: str, path: str, query: Mapping[str, Any], body: Any) -> Any:
         """Return the status and the content of the answer; for a redirect, its location. Raises OSError."""
         host, daemon = connect(self.cluster, address, port)
         _exchange(host, daemon)
+        if method != "GET":
+            service = "marathon" if daemon == "marathon" else "mesos"
+            subjects = self._list_subjects(path, body)
+            are_tests = [self.receive(Write(service, subject, f"{method} {path}")) for subject in subjects]
+            if are_tests and all(are_tests):
+                self.acting = lambda service, what: nullcontext()  # a test is no change
         if daemon == MASTER:
             answer = self._master(host, method, path, body)
         elif daemon == SLAVE:
@@ -114,6 +124,32 @@ class Http:
         if answer is None:
             raise NotModelled(f"{method} {path} of {daemon}")
         return answer
+
+    def _list_subjects(self, path: str, body: Any) -> list[str]:
+        """Return the apps, hosts or roles that a writing request is about."""
+        cluster = self.cluster
+        match path.removeprefix("/master").split("/")[1:]:
+            case ["v2", "apps"]:
+                return [body["id"]]
+            case ["v2", "apps", name, *_]:
+                return [f"/{name}"]
+            case ["v2", "tasks", "delete"]:
+                return [f"/{task.partition('.')[0]}" for task in body["ids"]]
+            case ["v2", "leader"]:
+                return ["leader of Marathon"]
+            case ["maintenance", "schedule"]:
+                before, after = (
+                    {machine["ip"] for window in windows for machine in window["machine_ids"]}
+                    for windows in (cluster.windows, body["windows"])
+                )
+                return [cluster.at[address].name for address in sorted(before ^ after)]
+            case ["machine", _]:
+                return [cluster.at[machine["ip"]].name for machine in body]
+            case ["quota"]:
+                return [body["role"]]
+            case ["quota", role]:
+                return [role]
+        raise NotModelled(f"a writing request to {path}")
 
     # Mesos
 
@@ -260,6 +296,15 @@ class Http:
     def _change_marathon(self, method: str, path: str, query: Mapping[str, Any], body: Any) -> tuple[int, Any] | None:
         cluster, victims = self.cluster, []
         match method, path.split("/")[2:]:
+            case "DELETE", ["leader"]:  # the model has one instance, which is elected again
+                with self.acting("marathon", f"{method} {path}"):
+                    return 200, {"message": "Leadership abdicated"}
+            case "DELETE", ["apps", name] if f"/{name}" not in cluster.apps:
+                return 404, {"message": f"App '/{name}' does not exist"}
+            case "DELETE", ["apps", name]:
+                with self.acting("marathon", f"{method} {path}"):
+                    cluster.delete(f"/{name}")
+                return 200, {"deploymentId": "ended", "version": _time(cluster.now)}
             case "POST", ["apps"]:
                 definition = body
             case "PUT", ["apps", name]:

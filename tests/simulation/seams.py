@@ -242,7 +242,7 @@ _LIBRARY_ERRORS = {
 
 def _request(endpoint: http.Endpoint, method: str, path: str, **options: Any) -> http.Answer:
     process, url, parts = World.process, endpoint.url + path, urlsplit(endpoint.url)
-    server, query = network.Http(process.cluster, process.acting), options.get("params") or {}
+    server, query = network.Http(process.cluster, process.acting, process.judge.receive), options.get("params") or {}
     process.reading()
     try:
         status, content = server.request(parts.hostname, parts.port, method, path, query, options.get("body"))

@@ -149,6 +149,7 @@ class Simulation:
         self.counts["commands"] += 1
         run = Run(self.cluster, command, self.counts, self.record if command.again else None, self._plan, self.shelf)
         self.runs.append(run)
+        self._prepare(run)
         original = run.record.command
         arguments = {"hosts": ",".join(nodes(original.slaves))} if original.slaves else {}
         if original.reboots:
@@ -175,6 +176,9 @@ class Simulation:
         elif not original.operation:
             self._judge_rollout(run, succeeded)
         return succeeded
+
+    def _prepare(self, run: Run) -> None:
+        """Set the options of a run that is about to begin. A history has some."""
 
     def _judge_rollout(self, run: Run, succeeded: bool) -> None:
         """A rollout that succeeds has done the chapters in its scope; after that, it finds nothing to do."""

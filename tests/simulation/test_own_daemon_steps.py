@@ -85,7 +85,7 @@ def own(simulation: Simulation) -> Iterator[Own]:
                 else:
                     self.hosts().apply(steps)
 
-        patch.setattr(commands, "_cells", lambda notebook: (OwnChapter, ("steps",)))
+        patch.setattr(commands, "_cells", lambda notebook, runs_tests: (OwnChapter, ("steps",)))
         command = Run(simulation.cluster, Command(**options), Counter(), None, plan and plan.record)
         command.execute("2", simulation.parameters, _file(simulation.parameters))
         return command

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from kazoo.exceptions import ConnectionLoss, KazooException, NodeExistsError, NoNodeError, NotEmptyError
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import OPEN_ACL_UNSAFE
+
+from tests.support.planned_writes import Write
 
 from . import network
 
@@ -19,6 +21,8 @@ if TYPE_CHECKING:
 
 class Kazoo:
     """A session of `process` with one of `members`. A transaction id is a checksum of what it stands for."""
+
+    _ephemeral: ClassVar[dict[str, bytes]] = {}
 
     def __init__(self, process: Process, members: str) -> None:
         self._process, self._cluster, self._members = process, process.cluster, members
@@ -38,14 +42,31 @@ class Kazoo:
         self._elected = network.znodes(self._cluster, path)
         return list(self._elected)
 
+    def create(self, path: str, data: bytes, **options: bool) -> None:
+        """Create an ephemeral znode outside Marathon's state."""
+        self._tree()
+        self._receive("Create", path)
+        self._ephemeral[path] = data
+
+    def sync(self, path: str) -> None:
+        """All members of the model have the same data."""
+
     def get(self, path: str) -> tuple[bytes, None]:
+        if path in self._ephemeral:
+            return self._ephemeral[path], None
         return self._elected[path.rpartition("/")[2]], None
 
     def delete(self, path: str) -> None:
-        raise NoNodeError(path)
+        if self._ephemeral.pop(path, None) is None:
+            raise NoNodeError(path)
+        self._receive("Delete", path)
 
-    def exists(self, path: str) -> bool:
-        return path in self._tree()
+    def _receive(self, kind: str, path: str) -> None:
+        self._process.judge.receive(Write("zookeeper", path, kind))
+
+    def exists(self, path: str) -> ZnodeStat | None:
+        tree = self._tree()
+        return _stat(tree, path) if path in tree else None
 
     # in place of `ZnodePipeline`
 
@@ -67,6 +88,8 @@ class Kazoo:
 
     def _answer(self, request: Any) -> Any:
         tree, path, kind = self._tree(), request.path, type(request).__name__
+        if kind in ("Create", "SetData", "SetACL", "Delete"):
+            self._receive(kind, path)
         if kind != "Sync" and (path.rpartition("/")[0] if kind == "Create" else path) not in ("", *tree):
             raise NoNodeError(path)
         match kind:
