@@ -1,4 +1,4 @@
-"""Read and write a host's *state file*, `changes.json`, which messages call the host's *note*.
+"""Read and write a host's *state file*, `changes.json`. Names in this module call it the *note*.
 
 The file holds a `HostUndo` (`life_cycle.py`): the writes and restarts that are not confirmed yet, and the former values
 of settings. With it, any later run on any workstation can finish or roll back a change. A write is *confirmed* once its
@@ -64,7 +64,7 @@ def read(host: HostFacts) -> HostUndo | None:
             raise StepFailed(f"{file.path} has format {data['format']}, of a later release", "update the runbook")
         state = from_builtins(data, HostUndo)
     except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
-        raise _build_damage_error(f"it is not a note of format 1 or {FORMAT}") from None
+        raise _build_damage_error(f"it is not a state file of format 1 or {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
     if not all(write.files for write in state.writes):
         raise _build_damage_error("it has a write without a file")
@@ -116,4 +116,4 @@ def writing(state: HostUndo, *, is_damaged: bool = False) -> Piece:
     content = json.dumps({"format": FORMAT, **asdict(state)}).encode()
     set_aside = _SET_ASIDE if is_damaged else ""
     script = _WRITE.format(note=quote(fact().path), content=heredoc(content), fsync=FSYNC, set_aside=set_aside)
-    return Piece(KEY, script, must_succeed=True, subject="write the host's note")
+    return Piece(KEY, script, must_succeed=True, subject="write the host's state file")

@@ -378,8 +378,7 @@ class Prerequisites:
             return (
                 Severity.WARNING,
                 f"docker_stop_timeout={timeout}: an upgrade kills the server, and InnoDB recovers at its next start",
-                f"write 30secs to /etc/{self.site.mesos.slave_program}/docker_stop_timeout, add it to "
-                "mesos.slave.allowed_flags, and restart the slave when MySQL may be interrupted: that can end tasks",
+                "add `docker_stop_timeout: 30secs` to mesos.slave.flags, then plan and apply chapter 3",
             )
         return _ok(f"docker_stop_timeout={timeout}")
 

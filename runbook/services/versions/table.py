@@ -71,7 +71,7 @@ class Support:
     basis: str
 
 
-_TOGETHER = "in the original stack"
+_TOGETHER = "in the 2016 guide's stack"
 _LATER = "in [a later stack](limits.md#a-later-stack)"
 
 SUPPORTED = (
