@@ -1,4 +1,7 @@
-"""The ways of all apps, found by the addresses that clients name; and the replacements that follow from them."""
+"""Find which app an old address in another app's settings leads to, and propose its new address.
+
+A *way* is one old host and port at which clients reached an app (`reach.py`).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from runbook.export.reach import BALANCER_HOST, NewDestination, Via, Way
 
 @dataclass(frozen=True)
 class Mention:
-    """An old address in a text. `number` is 0 without a port. `ways`: those under its host, for each app behind it."""
+    """An old address in a setting. `number`: its port, or 0. `ways`: the matching ways of each app behind it."""
 
     text: AppText
     host: str
@@ -32,7 +35,7 @@ class Mention:
 
 
 class AddressBook:
-    """The ways of all apps of a plan, by their old hosts."""
+    """An index of the ways of all apps of a plan, by their old host names."""
 
     def __init__(self, plan: ExportPlan) -> None:
         self._plan = plan
@@ -47,15 +50,15 @@ class AddressBook:
                 self._spellings.setdefault(reach.canonical(mention.host), set()).add(mention.host.lower())
 
     def mentions_of(self, client: PlannedApp, *, before_replacing: bool = False) -> Iterator[Mention]:
-        """Yield the old addresses in the texts of an app."""
+        """Yield the old addresses in an app's settings, after or before the decision `replace` is applied."""
         for text in client.workload.texts:
             value = text.original if before_replacing else text.value
             for host, port in mentions.old_addresses(value, self._plan.old_hosts):
                 number = int(port[1:7] or 0)
-                yield Mention(text, host, number, self._behind(host, number))
+                yield Mention(text, host, number, self._find_apps_behind(host, number))
 
     def names_to_keep(self, app: PlannedApp) -> dict[str, NewDestination]:
-        """Return the old names that lead to this app alone, each with its one successor."""
+        """Return the old DNS names that lead only to this app and to one new destination, each with it."""
         names: dict[str, NewDestination] = {}
         for host in dict.fromkeys(way.host for way in app.reach.by(Via.TASK_NAME, Via.VIRTUAL_ADDRESS)):
             destinations = {way.destination for way in self._ways[host][app] if way.destination}
@@ -66,37 +69,40 @@ class AddressBook:
         return names
 
     def possible_servers(self, mention: Mention) -> dict[PlannedApp, list[Way]]:
-        """Return the ways that an address may stand for: without a port, all at its slave or load balancer."""
+        """Return the apps that an address may lead to. Without a port, that is all on its slave or load balancer."""
         if mention.ways or mention.number:
             return mention.ways
         key = reach.canonical(mention.host)
         return self._ways.get(BALANCER_HOST.lower() if self._is_balancer(key) else key, {})
 
     def named(self, host: str, namespace: str | None) -> NewDestination | None:
-        """Return the destination that a client in `namespace` finds under a new name."""
+        """Return the new destination to which `host` resolves for a client in `namespace`, or None."""
         return self._destinations.get(host.partition(".svc")[0]) or self._destinations.get(f"{host}.{namespace}")
 
     def _is_balancer(self, host: str) -> bool:
         return host.startswith("marathon-lb") or host in self._plan.decisions.balancers.values()
 
-    def _behind(self, host: str, number: int) -> dict[PlannedApp, list[Way]]:
-        """The host of a slave or load balancer is shared, so only with a port does it name an app."""
+    def _find_apps_behind(self, host: str, number: int) -> dict[PlannedApp, list[Way]]:
+        """Return the apps that an old host and port lead to, with their ways.
+
+        A shared host matches only with a port.
+        """
         key = reach.canonical(host)
         keys = [BALANCER_HOST.lower(), key] if self._is_balancer(key) else [key]
-        found: dict[PlannedApp, list[Way]] = {}
+        ways_by_app: dict[PlannedApp, list[Way]] = {}
         for app, ways in (entry for key in keys for entry in self._ways.get(key, {}).items()):
             for way in ways:
                 is_own_name = way.via in (Via.TASK_NAME, Via.VIRTUAL_ADDRESS)
                 if is_own_name and self._is_balancer(key):
                     continue  # marathon-lb is an app too, but passes its ports on
                 if is_own_name or way.number == number != 0:
-                    found.setdefault(app, []).append(way)
-        exact = {app: ways for app, ways in found.items() if any(way.number == number != 0 for way in ways)}
-        return exact or found
+                    ways_by_app.setdefault(app, []).append(way)
+        exact = {app: ways for app, ways in ways_by_app.items() if any(way.number == number != 0 for way in ways)}
+        return exact or ways_by_app
 
 
 def is_kept(client: PlannedApp, mention: Mention) -> bool:
-    """Whether an old address leads to the same port without any change in the client."""
+    """Return whether an old address still leads to the same port after the export, without a change in the client."""
     server = mention.server
     if server is None:
         return False
@@ -110,7 +116,7 @@ def is_kept(client: PlannedApp, mention: Mention) -> bool:
 
 
 def successor(client: PlannedApp, mention: Mention) -> str:
-    """Return the one address that succeeds an old one for a client; an empty text if none does."""
+    """Return the new address that a client must use in place of an old one, or "" unless there is exactly one."""
     server = mention.server
     if server is None or (client.namespace and not server.namespace):
         return ""
@@ -130,7 +136,7 @@ def successor(client: PlannedApp, mention: Mention) -> str:
 
 
 def proposals(plan: ExportPlan) -> dict[str, str]:
-    """Return a replacement for each old address that an app names, that is not kept, and that has a successor.
+    """Return the proposed `replace` decisions: the new address for each old one that apps use and that stops working.
 
     Each is right for all apps. A name without a port is proposed only if all ports behind it keep their numbers.
     """

@@ -1,4 +1,8 @@
-"""Remark on each app that would no longer reach what it named. This runs after a writer has led all ways."""
+"""Add a remark to the ledger for each address that an app uses and that stops working after the export.
+
+This runs after a writer has assigned the new addresses. The *entrance* is the new ingress controller or gateway. An app
+that *stays* remains on Marathon.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ _STABLE_HINT = (
 
 
 def report(plan: ExportPlan, target: str) -> None:
-    """Check the old addresses, their replacements and the dependencies of all apps."""
+    """Add remarks on the old addresses, their replacements and the dependencies of all apps to their ledgers."""
     book = AddressBook(plan)
     hint = "`replace` it by its successor"
     if target == "kubernetes" and not plan.decisions.old_names:
@@ -32,8 +36,8 @@ def report(plan: ExportPlan, target: str) -> None:
     _report_shared_hosts(plan)
     _report_lost_routes(plan, target)
     _report_lost_tls(plan)
-    _report_other_names(plan)
-    _report_hidden_names(plan, book)
+    _report_addresses_known_by_port(plan)
+    _report_shadowed_names(plan, book)
     for client in plan.apps:
         _report_changed_virtual_addresses(client)
         _report_old_addresses(client, book, hint)
@@ -46,7 +50,7 @@ def report(plan: ExportPlan, target: str) -> None:
 
 
 def _report_shared_hosts(plan: ExportPlan) -> None:
-    """A host name points to one entrance, so that must have the paths of all its apps."""
+    """Add a remark to each routed app whose virtual host also serves an app that gets no route."""
     sites = [(app, site) for app in plan.apps for site in app.reach.virtual_hosts]
     left: dict[str, list[PlannedApp]] = {}
     for app, site in sites:
@@ -63,14 +67,14 @@ def _report_shared_hosts(plan: ExportPlan) -> None:
 
 
 def _report_lost_routes(plan: ExportPlan, target: str) -> None:
-    """Remark on the clients of a virtual host without a route. Under Compose, the proxy is a remark of its app."""
+    """Add a remark to each client of a virtual host that gets no route. Compose reports that at the server."""
     lost: dict[str, list[tuple[PlannedApp, VirtualHost]]] = {}
     for app in plan.apps:
         for site in app.reach.virtual_hosts:
             if not (site.entrance or app.stays or (target == "compose" and app.is_written)):
                 lost.setdefault(site.host, []).append((app, site))
     routed = {site.host for app in plan.apps for site in app.reach.virtual_hosts if site.entrance}
-    for client, text, host, _ in _called(plan):
+    for client, text, host, _ in _list_called_addresses(plan):
         for server, site in lost.get(host, ()):
             if server is not client and (host not in routed or site.path.rstrip("/") in text.value):
                 reason = f"{host} led to {server.item.id}, and has no route to it at the new entrance"
@@ -78,7 +82,10 @@ def _report_lost_routes(plan: ExportPlan, target: str) -> None:
 
 
 def _report_lost_tls(plan: ExportPlan) -> None:
-    """The successor of a service port keeps its number, but not the TLS that the load balancer put on it."""
+    """Add a remark to each client of a service port for which the load balancer provided TLS.
+
+    Its successor has none.
+    """
     servers = {
         f":{front.number}": app
         for app in plan.apps
@@ -93,8 +100,11 @@ def _report_lost_tls(plan: ExportPlan) -> None:
                 text.at.approximated(reason, "use a virtual host, or no TLS; then `accept` this remark", BALANCER)
 
 
-def _report_other_names(plan: ExportPlan) -> None:
-    """The source does not name the load balancer, nor the short name of a slave. Their ports give them away."""
+def _report_addresses_known_by_port(plan: ExportPlan) -> None:
+    """Add a remark to each address whose host is unknown, but whose port belongs to an exported app.
+
+    Such a host is probably the load balancer, or the short name of a slave.
+    """
     balanced, on_slaves = {}, {}
     for app in plan.apps:
         for way in app.reach.by(Via.SERVICE_PORT) if not app.stays else ():
@@ -102,7 +112,7 @@ def _report_other_names(plan: ExportPlan) -> None:
                 balanced[f":{way.number}"] = app
         for way in app.reach.by(Via.HOST_PORT) if not app.stays else ():
             on_slaves[way.host.lower().partition(".")[0], f":{way.number}"] = app
-    for _, text, host, port in _called(plan):
+    for _, text, host, port in _list_called_addresses(plan):
         is_new = host + port not in text.original.lower()
         is_local = host.startswith("127.") or host == "0.0.0.0"
         if is_new or is_local or mentions.old_addresses(host + port, plan.old_hosts):
@@ -116,9 +126,12 @@ def _report_other_names(plan: ExportPlan) -> None:
             text.at.approximated(reason, hint, OLD_CLUSTER)
 
 
-def _report_hidden_names(plan: ExportPlan, book: AddressBook) -> None:
-    """A search domain of the slaves completed a short name. Now an app with that name takes precedence."""
-    for client, text, host, port in _called(plan):
+def _report_shadowed_names(plan: ExportPlan, book: AddressBook) -> None:
+    """Add a remark to each short host name that now resolves to an exported app without that port.
+
+    On the slaves, a search domain completed such a name.
+    """
+    for client, text, host, port in _list_called_addresses(plan):
         is_short = "." not in host and host + port in text.original.lower()
         is_port = len(port) > len(":9")  # and not the tag of an image
         other = book.named(host, client.namespace)
@@ -129,8 +142,8 @@ def _report_hidden_names(plan: ExportPlan, book: AddressBook) -> None:
             )
 
 
-def _called(plan: ExportPlan) -> Iterator[tuple[PlannedApp, AppText, str, str]]:
-    """Yield each app with every text in which it may call a host, that host in lower case, and `:PORT` or nothing."""
+def _list_called_addresses(plan: ExportPlan) -> Iterator[tuple[PlannedApp, AppText, str, str]]:
+    """Yield (app, setting, lower-case host, `:PORT` or "") for each address that an app may connect to."""
     for client in plan.apps:
         for text in client.workload.texts:
             for host, port in mentions.addresses_in(text.value) if text.is_resolved_inside else ():
@@ -142,6 +155,7 @@ def _is_left_behind(client: PlannedApp, server: PlannedApp) -> bool:
 
 
 def _report_old_addresses(client: PlannedApp, book: AddressBook, hint: str) -> None:
+    """Add remarks on the old addresses of a client that stop working, or that no longer list its own tasks."""
     lost: dict[int, tuple[AppText, set[str]]] = {}
     for mention in book.mentions_of(client):
         server, text = mention.server, mention.text
@@ -159,7 +173,7 @@ def _report_old_addresses(client: PlannedApp, book: AddressBook, hint: str) -> N
 
 
 def _report_replacement(client: PlannedApp, mention: Mention, book: AddressBook) -> None:
-    """A replacement by a name of the export must lead to the same port. Any other is the operator's own."""
+    """Add a remark if `replace` turns an old address into an exported name that leads to another app or port."""
     new = mentions.replacement_of(mention.address, mention.text.original, client.decided.replace)
     servers = book.possible_servers(mention)
     for host, port in mentions.addresses_in(new):
@@ -173,12 +187,14 @@ def _report_replacement(client: PlannedApp, mention: Mention, book: AddressBook)
 
 
 def _is_name_of(server: PlannedApp, host: str) -> bool:
+    """Return whether `host` is one of the new DNS names of `server`."""
     name, _, domain = host.partition(".")
     is_local = domain in ("", server.namespace) or domain.startswith(f"{server.namespace}.svc")
     return is_local and name in (server.name, f"{server.name}-tasks", *server.reach.destinations)
 
 
 def _report_successor(client: PlannedApp, mention: Mention, server: PlannedApp, host: str, port: str) -> None:
+    """Add a remark unless the replacement `host` and `port` leads the client to the same port of `server` as before."""
     name, _, domain = host.partition(".")
     at, destination = mention.text.at, server.reach.destinations.get(name)
     is_visible = client.has_service_names and (bool(domain) or client.namespace == server.namespace)
@@ -197,6 +213,7 @@ def _report_successor(client: PlannedApp, mention: Mention, server: PlannedApp, 
 
 
 def _report_changed_virtual_addresses(app: PlannedApp) -> None:
+    """Add a remark on each virtual address of an app whose name or port changes."""
     for way in app.reach.by(Via.VIRTUAL_ADDRESS):
         is_kept = way.host in app.reach.kept_names and way.new_number == way.number
         if way.destination and not is_kept:
@@ -204,7 +221,7 @@ def _report_changed_virtual_addresses(app: PlannedApp) -> None:
 
 
 def _report_peers(app: PlannedApp, mention: Mention, destination: NewDestination | None) -> None:
-    """An app that looks up its own tasks needs all of them, also before they are ready."""
+    """Add a remark if an app looks up its own tasks by a name that now has one address for the ready ones."""
     lists_tasks = any(way.via is Via.TASK_NAME for way in mention.ways[app])
     if lists_tasks and destination and not destination.is_direct and not app.stays:
         reason = f"{mention.host} listed all tasks of the app; {destination.host} is one address for the ready ones"

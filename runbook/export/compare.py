@@ -54,7 +54,7 @@ class ProbeAnswer:
 
 @dataclass(frozen=True)
 class ProbePair:
-    """One probe of both sides. `is_fallback`: a mere connection to a port that no check and no path asks."""
+    """The result of one probe on both sides. `is_fallback`: only a TCP connection to a port without a check."""
 
     app: str
     probe: str
@@ -74,31 +74,33 @@ def compare(
     body. Raises ParameterError before any probe.
     """
     if not new:
-        raise _wrong("--new", "no app is named", "write /web=192.0.2.1:80")
+        raise _build_option_error("--new", "no app is named", "write /web=192.0.2.1:80")
     items = {item.id: item for item in content.workloads}
-    news, olds = _addresses("--new", new, items), _addresses("--old", old, items)
+    news, olds = _parse_addresses("--new", new, items), _parse_addresses("--old", old, items)
     workloads = {id: read_workload(items[id], Decisions(), content, {}) for id, _ in news}
     for path in paths:
         if not re.fullmatch(r"/[!-~]*", path):
-            raise _wrong("--path", "not the path of a URL", "begin it with /, and encode blanks")
+            raise _build_option_error("--path", "not the path of a URL", "begin it with /, and encode blanks")
     for id, index in olds.keys() - news.keys():
-        raise _wrong("--old", f"port {index} of {id} has no --new", "name both sides")
+        raise _build_option_error("--old", f"port {index} of {id} has no --new", "name both sides")
     for id, index in news:
         if index >= max(1, len(workloads[id].ports)):
-            raise _wrong("--new", f"{id} has no port {index}", "count its ports from 0")
+            raise _build_option_error("--new", f"{id} has no port {index}", "count its ports from 0")
         if (id, index) not in olds:
-            olds[id, index] = _of_task(items[id], index, content)
+            olds[id, index] = _find_task_address(items[id], index, content)
         if (olds[id, index].host.lower(), olds[id, index].port) == (news[id, index].host.lower(), news[id, index].port):
-            raise _wrong("--new", f"port {index} of {id} has the same address on both sides", "name the new side")
+            raise _build_option_error(
+                "--new", f"port {index} of {id} has the same address on both sides", "name the new side"
+            )
     for id, workload in workloads.items():
-        for check in _checks(workload):
-            if (index := _port_index(workload, check)) >= 0 and (id, index) not in news:
+        for check in _list_health_checks(workload):
+            if (index := _find_port_index(workload, check)) >= 0 and (id, index) not in news:
                 hint = f"add --new {id}:{index}=HOST:PORT"
-                raise _wrong("--new", f"a health check of {id} needs its port {index}", hint)
+                raise _build_option_error("--new", f"a health check of {id} needs its port {index}", hint)
 
     def probe(id: str) -> list[ProbePair]:
         sides = {index: (olds[app, index], address) for (app, index), address in news.items() if app == id}
-        return [*_unreadable(items[id], workloads[id]), *_probes(workloads[id], sides, paths, bodies)]
+        return [*_list_refused_checks(items[id], workloads[id]), *_probe_app(workloads[id], sides, paths, bodies)]
 
     with warnings.catch_warnings(action="ignore", category=InsecureRequestWarning):
         return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
@@ -110,85 +112,100 @@ def uncompared(pairs: Sequence[ProbePair]) -> list[str]:
     return sorted({pair.app for pair in pairs if pair.outcome == "not evaluated"} - evaluated)
 
 
-def _wrong(option: str, message: str, hint: str) -> ParameterError:
+def _build_option_error(option: str, message: str, hint: str) -> ParameterError:
     return ParameterError.of(COMMAND_LINE, option, message, hint)
 
 
-def _addresses(option: str, texts: Sequence[str], items: dict[str, SourceItem]) -> dict[tuple[str, int], PortAddress]:
+def _parse_addresses(
+    option: str, texts: Sequence[str], items: dict[str, SourceItem]
+) -> dict[tuple[str, int], PortAddress]:
+    """Parse the values of `--new` or `--old` into an address for each app id and port index. Raises ParameterError."""
     addresses = {}
     for text in texts:
         if not (match := _ASSIGNMENT.fullmatch(text)) or not 0 < int(match[5]) < 65_536:
-            raise _wrong(option, "expected APP=HOST:PORT", "write /web=192.0.2.1:80, or /web:1=… for its second port")
+            raise _build_option_error(
+                option, "expected APP=HOST:PORT", "write /web=192.0.2.1:80, or /web:1=… for its second port"
+            )
         if (id := f"/{match[1].strip('/')}") not in items:
-            raise _wrong(option, f"the source has no app {id}", did_you_mean(id, items) or "copy it from the report")
+            raise _build_option_error(
+                option, f"the source has no app {id}", did_you_mean(id, items) or "copy it from the report"
+            )
         if (key := (id, int(match[2] or 0))) in addresses:
-            raise _wrong(option, f"port {key[1]} of {id} is named twice", "name it once")
+            raise _build_option_error(option, f"port {key[1]} of {id} is named twice", "name it once")
         addresses[key] = PortAddress(match[4], int(match[5]), match[3] or "")
     return addresses
 
 
-def _of_task(item: SourceItem, index: int, content: SourceContent) -> PortAddress:
-    """Return the address of a running task. Those in a saved answer may belong to another program by now."""
+def _find_task_address(item: SourceItem, index: int, content: SourceContent) -> PortAddress:
+    """Return the address of a port of a running task. Raises ParameterError if the source is not a live site.
+
+    An address in a saved answer may belong to another program by now.
+    """
     for task in item.root.value.get("tasks", ()) if content.is_live else ():
         if task.get("startedAt") and task.get("state", "TASK_RUNNING") == "TASK_RUNNING" and task["ports"][index:]:
-            return PortAddress(_address_of(task["host"], content.site), task["ports"][index])
-    raise _wrong("--old", f"no running task of {item.id} is known", f"name one: --old {item.id}:{index}=HOST:PORT")
+            return PortAddress(_resolve_slave(task["host"], content.site), task["ports"][index])
+    raise _build_option_error(
+        "--old", f"no running task of {item.id} is known", f"name one: --old {item.id}:{index}=HOST:PORT"
+    )
 
 
-def _address_of(slave: str, site: Site | None) -> str:
-    """Return the address of a slave in the parameters: its own name may mean nothing here, or another host."""
+def _resolve_slave(slave: str, site: Site | None) -> str:
+    """Return a slave's address from the parameters, since its name may not resolve here. Raises ParameterError."""
     if site is not None and (name := host_names(site).get(slave)):
         return next(host.address for host in site.hosts if host.name == name)
     try:
         return str(ipaddress.IPv4Address(slave))
     except ValueError:
         message = f"the task runs on {slave}, which matches no host of the parameters"
-        raise _wrong("--old", message, "name its address: --old APP=HOST:PORT") from None
+        raise _build_option_error("--old", message, "name its address: --old APP=HOST:PORT") from None
 
 
-def _checks(workload: Deployable) -> list[HealthProbe]:
+def _list_health_checks(workload: Deployable) -> list[HealthProbe]:
     return [check for container in workload.containers for check in container.health]
 
 
-def _port_index(workload: Deployable, check: HealthProbe) -> int:
-    """Return which port of the app a check asks; -1 for a command, or for a port that is not declared."""
+def _find_port_index(workload: Deployable, check: HealthProbe) -> int:
+    """Return the index of the port that a check probes; -1 for a command, or for an undeclared port."""
     numbers = [port.number for port in workload.ports]
     return numbers.index(check.port) if check.kind != "command" and check.port in numbers else -1
 
 
-def _unreadable(item: SourceItem, workload: Deployable) -> Iterator[ProbePair]:
-    """Yield the health checks that the definition has, and that its reader refused."""
-    read = {check.at.location for check in _checks(workload)}
+def _list_refused_checks(item: SourceItem, workload: Deployable) -> Iterator[ProbePair]:
+    """Yield a `not evaluated` result for each health check that the export could not read."""
+    read = {check.at.location for check in _list_health_checks(workload)}
     for at in (*item.root["healthChecks"].each(), *(one["healthCheck"] for one in item.root["containers"].each())):
         if at and at.location not in read:
             yield ProbePair(item.id, at.name, "", "the export refuses it", "not evaluated")
 
 
-def _probes(
+def _probe_app(
     workload: Deployable, sides: dict[int, tuple[PortAddress, PortAddress]], paths: Sequence[str], bodies: bool
 ) -> Iterator[ProbePair]:
+    """Run an app's health checks and request `paths` on its old and new address, and yield each comparison."""
     id, checked = workload.id.value, set()
 
-    def both(index: int, kind: str, path: str, timeout: int = _TIMEOUT) -> list[ProbeAnswer]:
+    def probe_both_sides(index: int, kind: str, path: str, timeout: int = _TIMEOUT) -> list[ProbeAnswer]:
         label = workload.labels.get(f"HAPROXY_{index}_VHOST")
         host = label.value.split(",")[0].strip() if label else ""
-        return [_ask(address, kind, path, host, timeout) for address in sides[index]]
+        return [_send_probe(address, kind, path, host, timeout) for address in sides[index]]
 
-    for check in _checks(workload):
+    for check in _list_health_checks(workload):
         name = f"health check: {check.kind}" + (f" {check.path}" if check.kind.startswith("http") else "")
-        index = _port_index(workload, check)
+        index = _find_port_index(workload, check)
         if check.kind == "command":
             yield ProbePair(id, name, "", "it runs only inside the container", "not evaluated")
         elif index not in sides:
             yield ProbePair(id, name, "", f"the app declares no port {check.port}", "not evaluated")
         else:
             checked.add(index)
-            yield _of_health(id, name, *both(index, check.kind, check.path, check.timeout))
+            yield _compare_health(id, name, *probe_both_sides(index, check.kind, check.path, check.timeout))
     for index in sorted(sides):
         if index not in checked and not paths:
-            yield replace(_of_health(id, f"port {index}: tcp", *both(index, "tcp", "")), is_fallback=True)
+            yield replace(
+                _compare_health(id, f"port {index}: tcp", *probe_both_sides(index, "tcp", "")), is_fallback=True
+            )
         for path in paths:
-            old, new = both(index, "http", path)
+            old, new = probe_both_sides(index, "http", path)
             outcome: Literal["same", "differs", "both fail"] = "same"
             if all(answer.status is None or answer.status >= 500 for answer in (old, new)):
                 outcome = "both fail"
@@ -198,7 +215,8 @@ def _probes(
             yield ProbePair(id, f"port {index}: GET {path}", old.text, new.text + other, outcome)
 
 
-def _of_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbePair:
+def _compare_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbePair:
+    """Return the comparison of the old and the new answer to one health check."""
     if old.hangs_up and new.hangs_up:
         return ProbePair(id, name, old.text, new.text, "not evaluated")
     if old.is_healthy != new.is_healthy or old.hangs_up != new.hangs_up:
@@ -206,11 +224,14 @@ def _of_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbeP
     return ProbePair(id, name, old.text, new.text, "same" if old.is_healthy else "both fail")
 
 
-def _ask(address: PortAddress, kind: str, path: str, host: str, timeout: int) -> ProbeAnswer:
-    """Probe one side. Like Marathon, follow no redirect and verify no certificate."""
+def _send_probe(address: PortAddress, kind: str, path: str, host: str, timeout: int) -> ProbeAnswer:
+    """Send one TCP or HTTP probe, and return its answer.
+
+    Like Marathon, follow no redirect and verify no certificate.
+    """
     try:
         if kind == "tcp":
-            return _connect(address, timeout)
+            return _probe_tcp(address, timeout)
         url = f"{address.scheme or kind}://{address.host}:{address.port}"
         headers = {"Host": host} if re.fullmatch(r"[\w.-]+", host, re.ASCII) else {}
         with Endpoint(url, timeouts=Timeouts(timeout, timeout, timeout), verify=False) as endpoint:
@@ -222,8 +243,11 @@ def _ask(address: PortAddress, kind: str, path: str, host: str, timeout: int) ->
         return ProbeAnswer(None, error.message)
 
 
-def _connect(address: PortAddress, timeout: int) -> ProbeAnswer:
-    """Connect, and see whether the peer hangs up: Docker's proxy and `kubectl port-forward` accept for a dead app."""
+def _probe_tcp(address: PortAddress, timeout: int) -> ProbeAnswer:
+    """Connect, and return an answer that tells whether the peer closed the connection at once.
+
+    Docker's proxy and `kubectl port-forward` do that for a dead app.
+    """
     with open_connection(address.host.strip("[]"), address.port, timeout) as connection:
         connection.settimeout(_HANG_UP)
         try:

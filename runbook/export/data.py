@@ -1,4 +1,4 @@
-"""The volumes whose data the operator moves, and the scripts that fill and check them. Both targets use them.
+"""Find the volumes whose data the operator must move, and provide the scripts that fill and check them.
 
 The scripts run as root in a container of `fetch_image`, which has each volume at `MovedVolume.mounted_at`.
 """
@@ -137,7 +137,7 @@ def check_script(volumes: Iterable[MovedVolume]) -> str:
 
 
 def note_move(app: PlannedApp, volume: MovedVolume, destination: str, commands: Sequence[str]) -> None:
-    """Note in the report where the data of a volume is, and the `commands` that bring it to `destination`."""
+    """Add the move of a volume's data to `app.moves`, with the `commands` for it, and add remarks to the ledger."""
     kind, path, hosts = volume.mounts[0].kind, volume.mounts[0].source, tuple(app.data_hosts)
     if kind == "persistent":
         pattern = f"{app.item.id[1:].replace('/', '_')}#{path}#*"

@@ -1,4 +1,4 @@
-"""What the operator decides, and the commented file for it. The first export writes the file; none changes it."""
+"""Load and validate `decisions.yml`, and build its commented template. Only the first export writes that file."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ _OF_KUBERNETES_NETWORK = ("old_names", "cluster_domain", "tls", "gateway_class",
 _OF_KUBERNETES_APPS = ("service_type", "ingress", "update", "run_on")
 
 
-def _like(pattern: str, noun: str, example: str) -> AfterValidator:
+def _require_pattern(pattern: str, noun: str, example: str) -> AfterValidator:
+    """Return a validator that refuses a text unless it matches `pattern`."""
+
     def validate(text: str) -> str:
         if not re.fullmatch(pattern, text, re.ASCII):
             raise refusal(f"not {noun}", f"write it like {example}")
@@ -41,21 +43,27 @@ def _like(pattern: str, noun: str, example: str) -> AfterValidator:
     return AfterValidator(validate)
 
 
-_Image = Annotated[str, _like(IMAGE.pattern, "a reference to an image", "registry.example.org/base:1.0")]
-_Prefix = Annotated[str, _like(r"[\w.-]+(:\d+)?(/[a-z0-9._-]+)*", "a registry", "registry.example.org/team")]
-_Label = Annotated[str, _like(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", "a DNS label", "shop-2")]
-_Domain = Annotated[str, _like(r"(?=.{1,63}$)[a-z0-9]+([.-]+[a-z0-9]+)*", "a DNS name", "worker-1.example.org")]
-_Name = Annotated[str, _like(rf"(?=.{{1,{LONGEST_NAME}}}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "a short DNS label", "shop-2")]
-_Directory = Annotated[str, _like(r"/[^\x00-\x1f]*", "an absolute path", "/srv/app")]
-_OldText = Annotated[str, _like(r"[^\x00]*[^\x00\s][^\x00]*", "a text to replace", "db.marathon.mesos")]
-_NewText = Annotated[str, _like(r"[^\x00]*", "a text without NUL", "db")]
-_User = Annotated[str, BeforeValidator(str), _like(r"[0-9]{1,9}(:[0-9]{1,9})?", "a numeric user", '"1000:1000"')]
+_Image = Annotated[str, _require_pattern(IMAGE.pattern, "a reference to an image", "registry.example.org/base:1.0")]
+_Prefix = Annotated[str, _require_pattern(r"[\w.-]+(:\d+)?(/[a-z0-9._-]+)*", "a registry", "registry.example.org/team")]
+_Label = Annotated[str, _require_pattern(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", "a DNS label", "shop-2")]
+_Domain = Annotated[
+    str, _require_pattern(r"(?=.{1,63}$)[a-z0-9]+([.-]+[a-z0-9]+)*", "a DNS name", "worker-1.example.org")
+]
+_Name = Annotated[
+    str, _require_pattern(rf"(?=.{{1,{LONGEST_NAME}}}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "a short DNS label", "shop-2")
+]
+_Directory = Annotated[str, _require_pattern(r"/[^\x00-\x1f]*", "an absolute path", "/srv/app")]
+_OldText = Annotated[str, _require_pattern(r"[^\x00]*[^\x00\s][^\x00]*", "a text to replace", "db.marathon.mesos")]
+_NewText = Annotated[str, _require_pattern(r"[^\x00]*", "a text without NUL", "db")]
+_User = Annotated[
+    str, BeforeValidator(str), _require_pattern(r"[0-9]{1,9}(:[0-9]{1,9})?", "a numeric user", '"1000:1000"')
+]
 _Port = Annotated[int, Field(strict=True, ge=1, le=65535)]
 _LABEL_NAME = r"(?:(?=[^/]{1,253}/)[a-z0-9]+(?:(?:\.|-+)[a-z0-9]+)*/)?[A-Za-z0-9](?:[\w.-]{0,61}[A-Za-z0-9])?"
-_NodeLabel = Annotated[str, _like(_LABEL_NAME, "the name of a label", "topology.kubernetes.io/zone")]
+_NodeLabel = Annotated[str, _require_pattern(_LABEL_NAME, "the name of a label", "topology.kubernetes.io/zone")]
 
 
-def _any_or_list(value: object) -> object:
+def _parse_any_or_list(value: object) -> object:
     if value == "any":
         return ()
     if not value or isinstance(value, str):
@@ -63,11 +71,11 @@ def _any_or_list(value: object) -> object:
     return value
 
 
-_Nodes = Annotated[tuple[_Domain, ...], BeforeValidator(_any_or_list)]
+_Nodes = Annotated[tuple[_Domain, ...], BeforeValidator(_parse_any_or_list)]
 
 
-def _certificates(value: object) -> object:
-    """Give one message for `tls`, and not one for each of its forms."""
+def _validate_certificates(value: object) -> object:
+    """Return the value of `tls` if it is valid. Otherwise raise one error, instead of one for each of its forms."""
     by_host = value if isinstance(value, dict) else {"*": value}
     names = [*(host for host in by_host if host != "*"), *by_host.values()]
     are_names = all(isinstance(name, str) and re.fullmatch(_DNS_NAME, name) for name in names)
@@ -86,14 +94,14 @@ def is_reachable(text: str) -> bool:
     return not (address.is_loopback or address.is_link_local or address.is_unspecified or address.is_multicast)
 
 
-def _reachable(text: str) -> str:
+def _require_reachable(text: str) -> str:
     if not is_reachable(text):
         raise refusal("not the IPv4 address of another host", "write it like 192.0.2.10")
     return text
 
 
 _DNS_NAME = r"(?=.{1,253}$)(?:\*\.)?[a-z0-9]+(?:(?:\.|-+)[a-z0-9]+)*"
-_Certificates = Annotated[Literal[False] | str | dict[str, str], BeforeValidator(_certificates)]
+_Certificates = Annotated[Literal[False] | str | dict[str, str], BeforeValidator(_validate_certificates)]
 
 
 class CommonDecisions(Parameters):
@@ -144,7 +152,7 @@ class Decisions(Parameters):
     tls: _Certificates | None = None
     old_names: bool | None = None
     cluster_domain: _Domain | None = None
-    balancers: dict[str, Annotated[str, AfterValidator(_reachable)]] = Field(default_factory=dict)
+    balancers: dict[str, Annotated[str, AfterValidator(_require_reachable)]] = Field(default_factory=dict)
     pull_secret: _Domain | None = None
     nodes: dict[str, _Domain] = Field(default_factory=dict)
     node_labels: dict[str, _NodeLabel] = Field(default_factory=dict)
@@ -195,14 +203,16 @@ def load(path: Path, target: str, apps: Collection[str]) -> Decisions:
     except ValidationError as error:
         record_errors(error, file, Decisions)
     else:
-        _refuse_idle(decisions, file, target, apps)
+        _refuse_ineffective(decisions, file, target, apps)
         _refuse_conflicts(decisions, file, target)
     if file.problems:
         raise ParameterError(file.problems)
     return decisions
 
 
-def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: Collection[str]) -> None:
+def _refuse_ineffective(decisions: Decisions, file: ParameterFile, target: str, apps: Collection[str]) -> None:
+    """Add a problem to `file` for each decision that names an unknown app, or that does not apply to the target."""
+
     def unknown(place: Location, noun: str, name: str) -> None:
         file.refuse(
             place, f"the source has no such {noun}", did_you_mean(name, sorted(apps)) or "copy it from the report"
@@ -225,6 +235,7 @@ def _refuse_idle(decisions: Decisions, file: ParameterFile, target: str, apps: C
 
 
 def _refuse_conflicts(decisions: Decisions, file: ParameterFile, target: str) -> None:
+    """Add a problem to `file` for each decision that contradicts another, or that needs one which is missing."""
     for id, own in decisions.apps.items():
         if own and own.skip and own.stays:
             file.refuse(("apps", id, "stays"), "has no effect on a skipped app", "remove `skip` or `stays`")
@@ -252,11 +263,13 @@ def template(
     hosts: Sequence[str],
     proposals: Mapping[str, str],
 ) -> str:
-    """Return the file with every decision as a comment, and what the export found for each."""
-    nodes = "".join(_examples([host], f"worker-{number}") for number, host in enumerate(hosts or ["192.0.2.1"], 1))
+    """Return the text of a new `decisions.yml`: every decision as a comment, with examples from these apps."""
+    nodes = "".join(
+        _format_examples([host], f"worker-{number}") for number, host in enumerate(hosts or ["192.0.2.1"], 1)
+    )
     return _TEMPLATE.format(
         without_image="".join(f"#   {id}\n" for id in without_image),
-        registries=_examples(registries or ["old.example.org:5000"], "registry.example.org/team"),
+        registries=_format_examples(registries or ["old.example.org:5000"], "registry.example.org/team"),
         kubernetes=_KUBERNETES.format(hosts=nodes) if target == "kubernetes" else "",
         all_apps="".join(f"#{line}\n" for line in replacing(proposals).splitlines()),
         ingress=_INGRESS + _PLACEMENT if target == "kubernetes" else "",
@@ -266,12 +279,12 @@ def template(
 
 
 def replacing(texts: Mapping[str, str]) -> str:
-    """Return the decision that replaces texts in all apps."""
+    """Return the YAML text of an `all_apps.replace` decision with these replacements."""
     entries = "".join(f"\n    {scalar(old)}: {scalar(new)}" for old, new in texts.items())
     return f"all_apps:\n  replace:{entries or ' {}'}\n"
 
 
-def _examples(keys: Sequence[str], value: str) -> str:
+def _format_examples(keys: Sequence[str], value: str) -> str:
     return "".join(f"#  {scalar(key)}: {value}\n" for key in keys)
 
 

@@ -1,4 +1,4 @@
-"""What differs at run time although every field is exported. `tests/lab/test_export_behaviour.py` looks for more.
+"""Describe how apps behave differently after an exact export. `tests/lab/test_export_behaviour.py` looks for more.
 
 Sources: Mesos 0.28's `src/slave/flags.cpp`, and `HealthCheckActor.scala` of Marathon 1.1.1.
 """
@@ -53,7 +53,7 @@ _LEAVES_FILES = re.compile(
 
 
 def memory_limit(container: Executable) -> float:
-    """Return the MiB at which Mesos killed a task, or 0. Its default isolation, `posix/mem`, only measures."""
+    """Return the memory limit in MiB. For an app without an image return 0, and add a remark: Mesos set no limit."""
     if container.image.value or "mem" in container.limits:
         return container.mem.value
     reason = "no limit is set: by default Mesos set none for an app without an image"
@@ -62,7 +62,7 @@ def memory_limit(container: Executable) -> float:
 
 
 def report_restart(workload: Deployable, *, keeps_container: bool) -> None:
-    """Remark on an app that evidently uses files which now outlive a crash: its sandbox, or all of its container."""
+    """Add a remark if an app seems to write files that now survive a crash, in its sandbox or its container."""
     texts = [text for text in workload.texts if not text.is_check]
     for container in workload.containers:
         works_in_sandbox = container.working_directory.startswith(SANDBOX)

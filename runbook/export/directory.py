@@ -1,4 +1,4 @@
-"""The directory of an export. Only files that an earlier export wrote, and that are unchanged since, are replaced."""
+"""Write the directory of an export, all files or none. Only unedited files of an earlier export are replaced."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ def write(
     Raises ParameterError if the directory is occupied, and RunbookError if it cannot be written.
     """
     contents = {name: text.encode() for name, text in files.items()}
-    written = WrittenFiles(target, sorted(apps), {name: _digest(contents[name]) for name in sorted(contents)})
+    written = WrittenFiles(target, sorted(apps), {name: _hash_content(contents[name]) for name in sorted(contents)})
     try:
-        earlier = _replaceable(directory, written)
+        earlier = _list_replaceable_files(directory, written)
         contents |= {name: text.encode() for name, text in templates.items() if not os.path.lexists(directory / name)}
         contents[LIST] = msgspec.json.format(msgspec.json.encode(written), indent=1) + b"\n"
-        _exchange(directory, earlier, contents)
+        _replace_files(directory, earlier, contents)
     except OSError as error:
         message = f"{directory}: cannot be written: {error.strerror}; it is left as it was"
         raise RunbookError(message, "choose another directory, or make room") from error
@@ -58,53 +58,60 @@ def read(directory: Path, name: str) -> bytes:
     return read_regular(directory / name, _LARGEST)
 
 
-def _digest(content: bytes) -> str:
+def _hash_content(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def _occupied(directory: Path, message: str, hint: str = _ANOTHER) -> ParameterError:
+def _build_occupied_error(directory: Path, message: str, hint: str = _ANOTHER) -> ParameterError:
     return ParameterError.of(directory, "", message, hint)
 
 
-def _replaceable(directory: Path, new: WrittenFiles) -> list[str]:
+def _list_replaceable_files(directory: Path, new: WrittenFiles) -> list[str]:
     """Return the files of the earlier export. Raises ParameterError if anything else is in the way."""
     if not (directory / LIST).exists():
         names = os.listdir(directory) if directory.exists() else []
         if others := sorted(name for name in names if name not in _OF_THE_TEAM and not name.startswith(_STAGING)):
-            raise _occupied(directory, f"the directory is not empty, and has no earlier export: {first(others, 3)}")
+            raise _build_occupied_error(
+                directory, f"the directory is not empty, and has no earlier export: {first(others, 3)}"
+            )
         return []
     try:
         old = from_json(read(directory, LIST), WrittenFiles)
     except msgspec.MsgspecError as error:
-        raise _occupied(directory, f"{LIST} is damaged: {error}") from error
+        raise _build_occupied_error(directory, f"{LIST} is damaged: {error}") from error
     if old.target != new.target or set(old.apps).isdisjoint(new.apps):
-        raise _occupied(directory, f"the directory has another export: {first(old.apps, 3)} for {old.target}")
+        raise _build_occupied_error(
+            directory, f"the directory has another export: {first(old.apps, 3)} for {old.target}"
+        )
     inside = [name for name in old.files if not name.startswith("/") and ".." not in name.split("/")]
     present = [name for name in sorted({*inside, *new.files}) if os.path.lexists(directory / name)]
-    digests = {name: _digest(read(directory, name)) for name in present}
+    digests = {name: _hash_content(read(directory, name)) for name in present}
     if edited := [name for name in present if digests[name] not in (old.files.get(name), new.files.get(name))]:
         patches = f"{PATCHES}/" if new.target == "kubernetes" else "compose.override.yaml"
         hint = f"move your changes into {decisions.FILE} or {patches}, and remove these files; or {_ANOTHER}"
-        raise _occupied(directory, f"edited since the last export: {first(edited, 5)}", hint)
+        raise _build_occupied_error(directory, f"edited since the last export: {first(edited, 5)}", hint)
     return [*present, LIST]
 
 
-def _exchange(directory: Path, earlier: Collection[str], contents: Mapping[str, bytes]) -> None:
-    """Write the new files aside, then exchange them for the earlier ones by renaming. Any error undoes it all."""
+def _replace_files(directory: Path, earlier: Collection[str], contents: Mapping[str, bytes]) -> None:
+    """Write `contents` to a staging directory, then rename them into place and delete `earlier`.
+
+    An error undoes it all.
+    """
     with ExitStack() as undo:
 
-        def make(path: Path) -> None:
+        def make_directory(path: Path) -> None:
             if not path.is_dir():
-                make(path.parent)
+                make_directory(path.parent)
                 path.mkdir()
                 undo.callback(path.rmdir)
 
         def move(source: Path, destination: Path) -> None:
-            make(destination.parent)
+            make_directory(destination.parent)
             source.rename(destination)
             undo.callback(destination.rename, source)
 
-        make(directory)
+        make_directory(directory)
         staging = Path(tempfile.mkdtemp(prefix=_STAGING, dir=directory))
         undo.callback(shutil.rmtree, staging)
         for number, content in enumerate(contents.values()):

@@ -1,4 +1,4 @@
-"""Fill a sandbox before an app starts. Source: Mesos' `src/launcher/fetcher.cpp`."""
+"""Build the script that downloads an app's URIs into its sandbox. Source: Mesos' `src/launcher/fetcher.cpp`."""
 
 from __future__ import annotations
 
@@ -17,24 +17,27 @@ def fetch_script(container: Executable, owner: str) -> str:
     """
     lines = ["set -e", "umask 022", f"cd {SANDBOX}", "chmod 777 ."]  # like an emptyDir: the user may be unknown
     for download in container.downloads:
-        lines += _fetch(download)
+        lines += _build_download_commands(download)
     for mount in container.mounts:
         if mount.kind == "sandbox":
-            lines.append(f"[ -e {_path(mount.source)} ] || mkdir -p {_path(mount.source)}")
+            lines.append(
+                f"[ -e {_quote_relative_path(mount.source)} ] || mkdir -p {_quote_relative_path(mount.source)}"
+            )
     if owner:
         lines.append(f"chown -hR {owner} .")
     return "".join(f"{line}\n" for line in lines)
 
 
-def _path(name: str) -> str:
+def _quote_relative_path(name: str) -> str:
     return shlex.quote(f"./{name}")
 
 
-def _fetch(download: FetchedFile) -> list[str]:
-    file = _path(download.file)
+def _build_download_commands(download: FetchedFile) -> list[str]:
+    """Return the shell commands that download one file, and unpack it or make it executable as Mesos does."""
+    file = _quote_relative_path(download.file)
     directory, name = posixpath.split(download.file)
     url = f'"${download.uri.key}"' if isinstance(download.uri, SecretKey) else shlex.quote(download.uri)
-    lines = [f"mkdir -p {_path(directory)}"] if directory else []
+    lines = [f"mkdir -p {_quote_relative_path(directory)}"] if directory else []
     # Compose fetches at each `up`, while the app may be running or reading the file.
     lines += [f"wget -q -O .fetching {url}", f"mv -f .fetching {file}"]
     compression = next((flag for flag, ends in _COMPRESSIONS.items() if name.endswith(ends)), "")
@@ -48,5 +51,5 @@ def _fetch(download: FetchedFile) -> list[str]:
     elif download.extract and name.endswith(".zip"):
         lines.append(f"unzip -oq {file}")
     elif download.extract and name.endswith(".gz"):
-        lines.append(f"gzip -dc < {file} > {_path(name.removesuffix('.gz'))}")
+        lines.append(f"gzip -dc < {file} > {_quote_relative_path(name.removesuffix('.gz'))}")
     return lines

@@ -1,4 +1,4 @@
-"""The image of a container, and what its WORKDIR, USER and VOLUME mean after the export.
+"""Choose the image and working directory of a container, and add remarks on its WORKDIR, USER and VOLUME.
 
 Mesos' own containerizer starts a task in the image's WORKDIR, or without one in the sandbox, and ignores the image's
 USER. Source: Mesos' `src/slave/containerizer/mesos/isolators/docker/runtime.cpp`.
@@ -30,20 +30,24 @@ _STORES = {
 
 
 def apply_settings(container: Executable, decided: AppDecisions) -> None:
-    """Set the working directory, and remark on what the image changes or leaves unknown."""
-    container.working_directory = _working_directory(container, decided)
+    """Set `container.working_directory`, and add remarks on the image. Drop the image's facts if it is replaced."""
+    container.working_directory = _choose_working_directory(container, decided)
     _report_user(container)
     mounted = [f"{mount.path}/" for mount in container.mounts]
     for path in container.facts.volumes if container.facts else ():
         if f"{path.rstrip('/')}/" not in mounted:
             reason = f"the image has the VOLUME {path}, which the app does not mount: its data ends with the task"
             container.image.at.approximated(reason, "copy what you need before you stop the app", DATA)
-    _report_kind(container, decided)
+    _report_image_name(container, decided)
     if decided.image:
         container.facts = None  # they are those of the old image
 
 
-def _working_directory(container: Executable, decided: AppDecisions) -> str:
+def _choose_working_directory(container: Executable, decided: AppDecisions) -> str:
+    """Return the working directory, or "" for the image's own. Add a remark if it may differ from the old one.
+
+    A decided directory also removes the `workdir` options from the container.
+    """
     if decided.working_directory:
         for option in [option for option in container.options if option.value[0] in ("workdir", "w")]:
             option.at.mapped("replaced by decision")
@@ -67,8 +71,8 @@ def _working_directory(container: Executable, decided: AppDecisions) -> str:
     return SANDBOX if uses_sandbox else ""
 
 
-def _report_kind(container: Executable, decided: AppDecisions) -> None:
-    """Remark on what the name of an image suggests."""
+def _report_image_name(container: Executable, decided: AppDecisions) -> None:
+    """Add a remark if the image's name suggests that it needs Mesos, or that it keeps data without a volume."""
     at = container.image.at
     name = re.split("[:@]", container.image.value.rpartition("/")[2])[0]
     words = set(re.findall("neo4j|[a-z]+", name))
@@ -84,6 +88,7 @@ def _report_kind(container: Executable, decided: AppDecisions) -> None:
 
 
 def _report_user(container: Executable) -> None:
+    """Add a remark if the image's USER now applies. Mesos' own containerizer ignored it."""
     if container.by_docker or container.user.value or not container.image.value:
         return
     hint = "check that this user may write the app's files, or set `user` in the definition"
@@ -95,7 +100,7 @@ def _report_user(container: Executable) -> None:
 
 
 def report_registry(container: Executable, image: str, old_hosts: Collection[str]) -> None:
-    """Remark on an `image` that a new host cannot pull. Hosts use neither the rules for CoreDNS nor aliases."""
+    """Add a remark if `image` is in the old cluster's registry, from which the new hosts cannot pull."""
     registry, slash, _ = image.partition("/")
     host = registry.partition(":")[0].lower()
     if not slash:
@@ -108,7 +113,7 @@ def report_registry(container: Executable, image: str, old_hosts: Collection[str
 
 
 def reference(container: Executable, decided: AppDecisions, decisions: Decisions, content: SourceContent) -> str:
-    """Return the image in the target; an empty text if it must be decided."""
+    """Return the image reference for the target, or "" if the operator must decide it. Record that in the ledger."""
     old, at = container.image.value, container.image.at
     if decided.image:
         at.mapped("replaced by decision")

@@ -1,4 +1,4 @@
-"""What became of each value of a definition.
+"""The *ledger*: it records how each value of a Marathon definition was converted.
 
 A leaf is accounted for only if a reader has read it and a remark covers it. So a field that no reader knows is reported
 as unknown wherever it stands, and so is one that a reader took and a writer forgot.
@@ -85,7 +85,7 @@ class Remark(NamedTuple):
 
     @property
     def need(self) -> Need:
-        """What it asks of the operator. Only a mapped value has no cause."""
+        """What the operator must do about it. A mapped value has no cause, and needs nothing."""
         return self.cause.need if self.cause else Need.NOTHING
 
 
@@ -106,7 +106,7 @@ def leaves(value: Any, location: Location = ()) -> Iterator[Location]:
 
 @dataclass
 class Ledger:
-    """The account of one definition."""
+    """The remarks on one definition. `read`: the leaves that were read. `asked`: the fields that were looked up."""
 
     data: Any
     read: set[Location] = field(default_factory=set)
@@ -115,26 +115,27 @@ class Ledger:
 
     @property
     def root(self) -> Cursor:
-        """The whole definition."""
+        """A cursor at the top of the definition."""
         return Cursor(self, (), self.data)
 
     @property
     def need(self) -> Need:
-        """The most that any remark so far asks for."""
+        """The greatest need among the remarks so far."""
         return max((remark.need for remarks in self.remarks.values() for remark in remarks), default=Need.NOTHING)
 
     def add(self, remark: Remark) -> None:
-        """Enter a remark, once."""
+        """Add a remark, unless the ledger has it already."""
         if remark not in (remarks := self.remarks.setdefault(remark.location, [])):
             remarks.append(remark)
 
     def balance(self) -> dict[Location, Remark]:
         """Return, for every leaf, the worst remark that covers it; of equal ones, the nearest."""
-        return {leaf: self._remark_on(leaf) for leaf in leaves(self.data)}
+        return {leaf: self._find_worst_remark(leaf) for leaf in leaves(self.data)}
 
-    def _remark_on(self, leaf: Location) -> Remark:
+    def _find_worst_remark(self, leaf: Location) -> Remark:
+        """Return the worst remark on a leaf or a field above it, or an `unknown` one if it was not read or written."""
         if leaf not in self.read:
-            return self._unknown(leaf)
+            return self._build_unknown_remark(leaf)
         covering = [remark for end in range(len(leaf), -1, -1) for remark in self.remarks.get(leaf[:end], ())]
         if len(covering) == 1:
             return covering[0]
@@ -142,7 +143,7 @@ class Ledger:
             return Remark(leaf, Treatment.UNKNOWN, FORGOTTEN, "carry it over by hand", UNKNOWN_FIELD)
         return max(covering, key=lambda remark: remark.treatment)
 
-    def _unknown(self, leaf: Location) -> Remark:
+    def _build_unknown_remark(self, leaf: Location) -> Remark:
         """Return the remark on the outermost field above `leaf` that no reader asked for."""
         place = next((leaf[:end] for end in range(1, len(leaf)) if leaf[:end] not in self.asked), leaf)
         if place and functools.reduce(operator.getitem, place, self.data) in (None, [], {}):
@@ -154,7 +155,7 @@ class Ledger:
 
 @dataclass(slots=True)
 class Cursor:
-    """A place in a definition, which may be empty. Reading a value of the wrong type blocks the app."""
+    """A field of a definition, which may be absent. Reading marks it in the ledger; a wrong type blocks the app."""
 
     ledger: Ledger
     location: Location
@@ -164,8 +165,8 @@ class Cursor:
         return self.value is not None and self.value != [] and self.value != {}
 
     def __getitem__(self, key: str) -> Cursor:
-        fields = self._typed(dict, "an object") or {}
-        return self._child(key, fields.get(key), key in fields)
+        fields = self._require_type(dict, "an object") or {}
+        return self._open_child(key, fields.get(key), key in fields)
 
     @property
     def name(self) -> str:
@@ -173,48 +174,62 @@ class Cursor:
         return dotted(self.location)
 
     def each(self) -> list[Cursor]:
-        """Return the items of a list, except empty ones."""
-        items = (self._child(index, item, True) for index, item in enumerate(self._typed(list, "a list") or ()))
+        """Return a cursor for each item of a list. Empty items are left out, and recorded as not set."""
+        items = (
+            self._open_child(index, item, True) for index, item in enumerate(self._require_type(list, "a list") or ())
+        )
         return [item for item in items if item]
 
     def pairs(self) -> list[tuple[str, Cursor]]:
-        """Return the entries of an object with free keys, sorted, except empty ones."""
-        fields = self._typed(dict, "an object") or {}
-        return [(key, item) for key in sorted(fields) if (item := self._child(key, fields[key], True))]
+        """Return the keys of an object in order, each with a cursor.
+
+        Empty values are left out, and recorded as not set.
+        """
+        fields = self._require_type(dict, "an object") or {}
+        return [(key, item) for key in sorted(fields) if (item := self._open_child(key, fields[key], True))]
 
     def text(self, default: str = "") -> str:
-        """Read a string."""
-        text: str | None = self._scalar(str, "a string")
+        """Return the string, or `default` if it is absent or invalid.
+
+        Mark it as read; an invalid one blocks the app.
+        """
+        text: str | None = self._read_scalar(str, "a string")
         if text and not text.isprintable() and any(char == "\0" or "\ud800" <= char <= "\udfff" for char in text):
             self.invalid("has a NUL or half of a surrogate pair")
             return default
         return default if text is None else text
 
     def word(self) -> str:
-        """Read a string, or a number or boolean as JSON writes it."""
+        """Return a string, number or boolean as text, and mark it as read."""
         return str(self.whole().value).lower() if isinstance(self.value, int | float) else self.text()
 
     def flag(self, default: bool = False) -> bool:
-        """Read a boolean."""
-        value: bool | None = self._scalar(bool, "true or false")
+        """Return the boolean, or `default` if it is absent or invalid.
+
+        Mark it as read; an invalid one blocks the app.
+        """
+        value: bool | None = self._read_scalar(bool, "true or false")
         return default if value is None else value
 
     def number(self, default: float = 0, most: float = _LARGEST) -> float:
-        """Read a number from 0 to `most`."""
-        value: float | None = self._scalar((int, float), "a number")
+        """Return the number from 0 to `most`, or `default`. Mark it as read; an invalid one blocks the app."""
+        value: float | None = self._read_scalar((int, float), "a number")
         if value is not None and (isinstance(value, bool) or not 0 <= value <= most):
             self.invalid(f"expected a number from 0 to {most}")
             return default
         return default if value is None else value
 
     def integer(self, default: int = 0, most: int = _LARGEST) -> int:
-        """Read a whole number from 0 to `most`."""
+        """Return the whole number from 0 to `most`, or `default`. Mark it as read; an invalid one blocks the app."""
         if (value := self.number(default, most)) != int(value):
             self.invalid("expected a whole number")
         return int(value)
 
     def choice(self, default: str, *others: str) -> str:
-        """Read one of some words, in any case as Marathon does (`enum.liquid`). Return it as it is spelled here."""
+        """Return which of the given words the value is, or `default`. Mark it as read; any other word blocks the app.
+
+        Case is ignored, as in Marathon (`enum.liquid`).
+        """
         words = {word.lower(): word for word in (default, *others)}
         given = self.text(default).lower()
         if given not in words:
@@ -222,28 +237,29 @@ class Cursor:
         return words.get(given, default)
 
     def whole(self) -> Cursor:
-        """Read everything below this place, for a remark that holds whatever it contains."""
+        """Mark everything below this field as read, so that one remark covers all of it. Return this cursor."""
         self.ledger.read.update(leaves(self.value, self.location))
         return self
 
     def mapped(self, how: str) -> None:
-        """Note that the target does the same, or that the value has no effect to keep."""
+        """Record in the ledger that the value was converted exactly, or has no effect. Skip an absent value."""
         if self.value is not None:
             self.ledger.add(Remark(self.location, Treatment.MAPPED, how))
 
     def approximated(self, reason: str, hint: str, cause: Cause) -> None:
-        """Note that the target does something similar."""
+        """Record in the ledger that the target does only something similar."""
         self.ledger.add(Remark(self.location, Treatment.APPROXIMATED, reason, hint, cause))
 
     def refused(self, reason: str, hint: str, cause: Cause) -> None:
-        """Note that the value is not exported."""
+        """Record in the ledger that the value is not exported."""
         self.ledger.add(Remark(self.location, Treatment.REFUSED, reason, hint, cause))
 
     def invalid(self, reason: str) -> None:
-        """Block the app for a value that Marathon would not accept either."""
+        """Record in the ledger that Marathon would not accept the value either. That blocks the app."""
         self.whole().refused(reason, "correct the definition", INVALID)
 
-    def _child(self, key: str | int, value: Any, present: bool) -> Cursor:
+    def _open_child(self, key: str | int, value: Any, present: bool) -> Cursor:
+        """Return the cursor of a key or index, and mark it as asked. Record an empty value as not set."""
         child = Cursor(self.ledger, (*self.location, key), value)
         self.ledger.asked.add(child.location)
         if present and not child:
@@ -251,13 +267,14 @@ class Cursor:
             self.ledger.add(Remark(child.location, Treatment.MAPPED, "not set"))
         return child
 
-    def _typed(self, kind: type | tuple[type, ...], noun: str) -> Any:
+    def _require_type(self, kind: type | tuple[type, ...], noun: str) -> Any:
+        """Return the value if it has this type, or else None. A value of another type is recorded as invalid."""
         if isinstance(self.value, kind):
             return self.value
         if self:
             self.invalid(type_mismatch(noun, self.value))
         return None
 
-    def _scalar(self, kind: type | tuple[type, ...], noun: str) -> Any:
+    def _read_scalar(self, kind: type | tuple[type, ...], noun: str) -> Any:
         self.ledger.read.add(self.location)
-        return self._typed(kind, noun)
+        return self._require_type(kind, noun)

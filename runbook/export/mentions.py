@@ -1,4 +1,4 @@
-"""Addresses in the texts of an app: apply the decision `replace`, and report those that would lead nowhere."""
+"""Find addresses in an app's commands and variables, apply the decision `replace`, and add remarks on dead ones."""
 
 from __future__ import annotations
 
@@ -45,22 +45,25 @@ class TextRewriter:
     used: set[str] = field(default_factory=set)
 
     def public(self, at: Cursor, text: str) -> str:
-        """Return a text with whole names replaced. The longest name wins, and no result is replaced again."""
+        """Return the text with the replacements applied, and add it to `texts`, and its replacements to `used`.
+
+        Only whole names match. The longest wins, and no result is replaced again.
+        """
         original, present = text, [old for old in self.replacements if old in text]
         if present:
-            pattern = "|".join(map(_whole, sorted(present, key=len, reverse=True)))
+            pattern = "|".join(map(_build_whole_name_pattern, sorted(present, key=len, reverse=True)))
             self.used.update(re.findall(pattern, text))
             text = re.sub(pattern, lambda match: self.replacements[match[0]], text)
         self.texts.append(AppText(text, at, original=original))
         return text
 
     def secret(self, at: Cursor, text: str) -> None:
-        """Note a text that becomes a secret. The export does not write it, and so cannot replace anything in it."""
+        """Add a secret to `texts`, unchanged: the export does not write it, so it cannot replace anything in it."""
         self.texts.append(AppText(text, at, is_secret=True, original=text))
 
 
 def replacement_of(address: str, text: str, replacements: Mapping[str, str]) -> str:
-    """Return what stands for an address of a text after the replacements."""
+    """Return what an address in `text` becomes when the replacements are applied."""
     longer = [old for old in replacements if address in old and old in text]
     if longer:
         return replacements[max(longer, key=len)]
@@ -68,7 +71,7 @@ def replacement_of(address: str, text: str, replacements: Mapping[str, str]) -> 
     return replacements.get(host, host) + colon + port
 
 
-def _whole(name: str) -> str:
+def _build_whole_name_pattern(name: str) -> str:
     start = _START if re.match(r"\w", name) else ""
     end = _END if re.search(r"\w\Z", name) else ""
     return start + re.escape(name) + end
@@ -81,10 +84,10 @@ def addresses_in(text: str) -> list[tuple[str, str]]:
 
 def old_addresses(text: str, old_hosts: Collection[str]) -> list[tuple[str, str]]:
     """Return the hosts of the old cluster in a text, each with `:PORT` or an empty text."""
-    return [(host, port) for host, port in addresses_in(text) if _is_old(host.lower(), port, old_hosts)]
+    return [(host, port) for host, port in addresses_in(text) if _is_old_host(host.lower(), port, old_hosts)]
 
 
-def _is_old(host: str, port: str, old_hosts: Collection[str]) -> bool:
+def _is_old_host(host: str, port: str, old_hosts: Collection[str]) -> bool:
     is_short = bool(port) and host.endswith(".marathon")  # the slaves had the search domain `mesos`
     return host in old_hosts or is_short or bool(_OLD_DOMAIN.search(host))
 
@@ -95,7 +98,7 @@ def uses(text: str, variable: str) -> bool:
 
 
 def report_old_cluster(workload: Deployable) -> None:
-    """Remark on each text that names a variable or directory of the old cluster. `clients` checks the hosts."""
+    """Add a remark on each setting that names a variable or directory of Mesos, or Registrator."""
     registered = [text.at for text in workload.texts if _OF_REGISTRATOR.fullmatch(str(text.at.location[-1]))]
     for at in registered[:1]:
         reason = "a setting of Registrator, which announced the app from its slave; nothing announces the successor"
@@ -111,7 +114,7 @@ def report_old_cluster(workload: Deployable) -> None:
 
 
 def report_names(text: AppText, names: Collection[str], hint: str) -> None:
-    """Remark that a text has names of the old cluster. Those in a secret are not repeated."""
+    """Add a remark that a setting contains these names of the old cluster. Those in a secret are not quoted."""
     if text.is_secret:
         reason = "the secret refers to the old cluster"
         text.at.approximated(reason, "put the successor into the secret when you create it", OLD_CLUSTER)
@@ -120,7 +123,7 @@ def report_names(text: AppText, names: Collection[str], hint: str) -> None:
 
 
 def provide_node_address(workload: Deployable) -> None:
-    """Set $NODE_ADDRESS if a text refers to it."""
+    """Add $NODE_ADDRESS to all containers if a setting refers to it, with a remark if no shell expands it there."""
     for text in workload.texts:
         if not uses(text.value, NODE_VARIABLE):
             continue
@@ -132,7 +135,7 @@ def provide_node_address(workload: Deployable) -> None:
 
 
 def report_node_services(workload: Deployable) -> None:
-    """Remark on each text that reached another program on the slave. For an app that gets a network of its own."""
+    """Add a remark on each setting that reached another program on the slave, through $HOST or localhost."""
     own = {str(port.number) for port in workload.ports}
     inner_only = {str(port.number) for port in workload.ports if port.is_published and port.old_number != port.number}
     variables = {name: item.value for one in workload.containers for name, item in one.environment.items()}

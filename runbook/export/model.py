@@ -1,4 +1,4 @@
-"""A workload, in terms of neither Marathon nor a target. Marathon's defaults are filled in.
+"""The model of a workload, independent of Marathon and of the target. Marathon's defaults are filled in.
 
 Each part has the place `at` from which it was read. A writer notes there what became of it.
 """
@@ -32,7 +32,7 @@ class Sourced(Generic[T]):
     at: Cursor
 
     def into(self, target: str) -> T:
-        """Return the value, and note that it is mapped to `target`."""
+        """Return the value, and record in the ledger that it is mapped to `target`."""
         self.at.mapped(target)
         return self.value
 
@@ -197,7 +197,7 @@ class PlacementRule:
 
     @property
     def listed(self) -> list[str]:
-        """The values that it names; none if it has a pattern that is more than a list."""
+        """The values that the constraint names; [] for a pattern that is more than a list of alternatives."""
         if self.operator not in ("LIKE", "UNLIKE"):
             return [self.value]
         if _ALTERNATIVES.fullmatch(self.value):
@@ -297,7 +297,7 @@ class Deployable:
 
     @property
     def offered_ports(self) -> list[AppPort]:
-        """The ports to which clients are led."""
+        """The ports on which the program listens."""
         return [port for port in self.ports if not port.is_idle]
 
     @property

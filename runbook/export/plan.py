@@ -1,4 +1,4 @@
-"""What both writers need: the names, images and order of the workloads, and which of them can be written."""
+"""Prepare what both writers need: the names, images and order of the workloads, and which can be written."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ class PlannedApp:
 
     @property
     def on_host_network(self) -> bool:
-        """Whether it gets the network of the host. Notes what becomes of the old network mode."""
+        """Whether the app gets the host's network. Reading this records the conversion in the ledger."""
         network, decided = self.workload.on_host_network, self.decided.host_network
         if decided and not network.value:
             reason = "the app gets the network of its host: every port on which it listens is open there"
@@ -144,7 +144,7 @@ class ExportPlan:
 
 
 def plan(content: SourceContent, decisions: Decisions) -> ExportPlan:
-    """Read all definitions that are not skipped.
+    """Read all definitions that are not skipped, apply the decisions, and return the plan. This fills the ledgers.
 
     Raises ParameterError if two get the same name, or if a decision has no effect.
     """
@@ -166,9 +166,9 @@ def plan(content: SourceContent, decisions: Decisions) -> ExportPlan:
         name = decided.name or dns_label(item.id)
         apps.append(PlannedApp(item, workload, name, decisions.namespace_of(item.id), decided, references))
     _refuse_collisions(apps)
-    _link(apps, content)
-    _refuse_idle(apps, decisions)
-    result = ExportPlan(_in_order(apps), decisions, content, skipped)
+    _resolve_dependencies(apps, content)
+    _refuse_ineffective_decisions(apps, decisions)
+    result = ExportPlan(_sort_by_dependencies(apps), decisions, content, skipped)
     names = {app.name for app in apps}
     slave_addresses = {host.name: host.address for host in (content.site.hosts if content.site else ())}
     for app in apps:
@@ -197,7 +197,10 @@ def read_workload(
     secrets: Mapping[str, str],
     host_ports: set[int] | None = None,
 ) -> Deployable:
-    """Read an app or a pod. `secrets`: the secret values of all apps. `host_ports`: those that are taken."""
+    """Read an app or a pod into the model, and fill its ledger.
+
+    `secrets`: the secret values of all apps. `host_ports`: the taken ports; an app on the host's network adds its own.
+    """
     decided = decisions.of(item.id)
     taken = host_ports if decided.host_network and host_ports is not None else set()
     finder = PortFinder(decided.ports, content.sockets.get(item.id, ()), decided.host_network, taken)
@@ -223,7 +226,7 @@ def dns_label(text: str) -> str:
 
 
 def unused(name: str, taken: set[str]) -> str:
-    """Return `name`, with a number if it is taken, and take it."""
+    """Return `name`, with a number appended if it is in `taken`. Add the result to `taken`."""
     candidate, number = name, 1
     while candidate in taken:
         number += 1
@@ -233,6 +236,7 @@ def unused(name: str, taken: set[str]) -> str:
 
 
 def _refuse_collisions(apps: Iterable[PlannedApp]) -> None:
+    """Raise ParameterError if two apps get the same name in one namespace."""
     problems, first = [], dict[str, PlannedApp]()
     for app in apps:
         if (other := first.setdefault(app.file, app)) is not app:
@@ -243,16 +247,16 @@ def _refuse_collisions(apps: Iterable[PlannedApp]) -> None:
         raise ParameterError(problems)
 
 
-def _refuse_idle(apps: Sequence[PlannedApp], decisions: Decisions) -> None:
-    """Raise ParameterError for each decision that changes nothing in the apps for which it stands."""
-    problems = list(_idle_texts("all_apps", decisions.all_apps, [app.workload for app in apps]))
+def _refuse_ineffective_decisions(apps: Sequence[PlannedApp], decisions: Decisions) -> None:
+    """Raise ParameterError if a decision changes nothing in the apps to which it applies."""
+    problems = list(_find_unmatched_text_decisions("all_apps", decisions.all_apps, [app.workload for app in apps]))
     attributes = {rule.attribute for app in apps for rule in app.workload.constraints} - {"hostname"}
     for name in sorted(decisions.node_labels.keys() - attributes):
         hint = did_you_mean(name, sorted(attributes)) or "remove it; `nodes` has the successors of host names"
         problems.append(Problem(Path(FILE), 0, "node_labels", f"no constraint has the attribute {name}", hint))
     for app in apps:
         place, ingress = f"apps.{app.item.id}", app.decided.ingress
-        problems += _idle_texts(place, decisions.own(app.item.id), [app.workload])
+        problems += _find_unmatched_text_decisions(place, decisions.own(app.item.id), [app.workload])
         has_routes = any(front.routes for front in app.balancing.frontends)
         closes_remark = ingress is False and app.balancing.unusable
         if ingress is not None and not has_routes and not closes_remark:
@@ -262,7 +266,10 @@ def _refuse_idle(apps: Sequence[PlannedApp], decisions: Decisions) -> None:
         raise ParameterError(problems)
 
 
-def _idle_texts(place: str, decided: CommonDecisions, workloads: Sequence[Deployable]) -> Iterator[Problem]:
+def _find_unmatched_text_decisions(
+    place: str, decided: CommonDecisions, workloads: Sequence[Deployable]
+) -> Iterator[Problem]:
+    """Yield a problem for each entry of `plain`, `secret` and `replace` that matches nothing in these workloads."""
     examined = {name for workload in workloads for name in workload.examined}
     for name in sorted({*decided.plain, *decided.secret} - examined):
         hint = did_you_mean(name, sorted(examined)) or "name a variable, label, command, argument or URI"
@@ -274,6 +281,7 @@ def _idle_texts(place: str, decided: CommonDecisions, workloads: Sequence[Deploy
 
 
 def _report_renumbered_ports(app: PlannedApp) -> None:
+    """Add each host port whose number changes to the app's table of addresses, with a remark if the export chose it."""
     for port in app.workload.offered_ports:
         if port.of_host and port.service not in (0, port.number):
             change = f"declared as {port.service}", f"the program listens on {port.number}"
@@ -284,7 +292,7 @@ def _report_renumbered_ports(app: PlannedApp) -> None:
 
 
 def _report_shared_files(workload: Deployable) -> None:
-    """Remark on the sockets and other files that a program on the slave provided. They are not moved."""
+    """Add a remark on each mounted socket or file that a program on the slave provided. These are not moved."""
     for mount in (mount for container in workload.containers for mount in container.mounts):
         is_shared = mount.kind == "host" and mount.source.startswith(("/run/", "/var/run/", "/dev/shm/"))
         if is_shared and not has_data(mount) and not mount.source.endswith("docker.sock"):
@@ -293,7 +301,7 @@ def _report_shared_files(workload: Deployable) -> None:
 
 
 def _report_networks(apps: Sequence[PlannedApp]) -> None:
-    """Remark on each named network that kept other apps out. Every task of DC/OS reaches the network `dcos`."""
+    """Add a remark on each named network, since all apps now share one. `dcos` was open to all tasks anyway."""
     members = Counter(name for app in apps for name in app.workload.networks)
     for app in apps:
         for name, at in app.workload.networks.items():
@@ -303,7 +311,7 @@ def _report_networks(apps: Sequence[PlannedApp]) -> None:
 
 
 def _report_shared_routes(apps: Sequence[PlannedApp]) -> None:
-    """Remark on apps with the same virtual host and path, such as the two of a blue-green deployment."""
+    """Add a remark to apps with the same virtual host and path, such as the two of a blue-green deployment."""
     first: dict[tuple[str, str], tuple[PlannedApp, Cursor]] = {}
     for app in apps:
         for front in app.balancing.frontends if app.decided.ingress is not False else ():
@@ -315,8 +323,11 @@ def _report_shared_routes(apps: Sequence[PlannedApp]) -> None:
                     at.approximated(reason.format(app.item.id), "`skip` one of them", BALANCER)
 
 
-def _link(apps: Sequence[PlannedApp], content: SourceContent) -> None:
-    """Resolve the dependencies of apps and groups. One on a group is one on all its apps."""
+def _resolve_dependencies(apps: Sequence[PlannedApp], content: SourceContent) -> None:
+    """Fill `dependencies` and `after` of each app, and record each dependency in the ledger.
+
+    A group means all its apps.
+    """
     below: dict[str, list[PlannedApp]] = {}
     for app in apps:
         parts = app.item.id.split("/")
@@ -340,7 +351,8 @@ def _link(apps: Sequence[PlannedApp], content: SourceContent) -> None:
                 app.after |= {other: dependency.at for other in needed if other.is_written and other is not app}
 
 
-def _in_order(apps: Sequence[PlannedApp]) -> list[PlannedApp]:
+def _sort_by_dependencies(apps: Sequence[PlannedApp]) -> list[PlannedApp]:
+    """Return the apps, each after its dependencies. Break a cycle by removing an entry of `after`, with a remark."""
     while True:
         try:
             return list(graphlib.TopologicalSorter({app: app.after for app in apps}).static_order())

@@ -1,10 +1,11 @@
-"""Who reaches which port of an app, by which name, with or without TLS: under Marathon, and after the export.
+"""Model how clients reach an app, under Marathon and after the export.
 
-`of` lists the old ways. A writer leads each to a destination, or leaves it without one. Services, routes, DNS rules,
-aliases, the table of addresses and the remarks on clients all follow from that.
+A *way* is one old host and port at which clients reached it. `of` lists the ways. A writer then points each to a
+*destination*, its new DNS name, or leaves it without one. Services, routes, DNS rules, aliases, the table of addresses
+and the remarks on clients all follow from that.
 
-Sources: Mesos-DNS' `docs/docs/naming.md`; DC/OS, "Using Virtual IP Addresses"; marathon-lb's `marathon_lb.py`.
-Marathon is taken to be registered under its default name.
+Sources: Mesos-DNS' `docs/docs/naming.md`; DC/OS, "Using Virtual IP Addresses"; marathon-lb's `marathon_lb.py`. Marathon
+is taken to be registered under its default name.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class NewDestination:
         return True
 
     def leads(self, number: int, port: AppPort | None = None) -> bool:
-        """Whether a number leads to `port`; without one, to anything."""
+        """Return whether the port `number` of this destination leads to `port`, or without `port`, to any."""
         behind = {other.number for (offered, _), other in self.ports.items() if offered == number}
         if self.has_all_ports:
             behind.add(number)
@@ -118,7 +119,10 @@ class Way:
         return f"{self.destination.host}:{self.new_number or '*'}"
 
     def lead_to(self, destination: NewDestination, number: int) -> bool:
-        """Make a destination the successor. Return False if the number is taken there."""
+        """Point this way to a destination's port `number`, and add that port there.
+
+        Return False if the number is taken.
+        """
         if self.port and not destination.offer(number, self.port):
             return False
         self.destination, self.new_number = destination, number
@@ -162,7 +166,7 @@ class Reach:
         return [way for way in self.ways if way.via in kinds]
 
     def keep_only(self, ports: Sequence[AppPort]) -> None:
-        """Take all other ports out of the destinations, and leave the ways to them without a successor."""
+        """Remove all other ports from the destinations, drop empty destinations, and unlink those ports' ways."""
         for name, destination in list(self.destinations.items()):
             destination.ports = {key: port for key, port in destination.ports.items() if port in ports}
             destination.is_limited = True
@@ -174,9 +178,10 @@ class Reach:
 
     def rows(self, ports: Sequence[AppPort]) -> list[AddressChange]:
         """Return the table of addresses. `ports` are those of the app."""
-        return list(dict.fromkeys([*self._rows_of_ways(ports), *self.further, *self._rows_of_virtual_hosts()]))
+        return list(dict.fromkeys([*self._list_way_rows(ports), *self.further, *self._list_virtual_host_rows()]))
 
-    def _rows_of_ways(self, ports: Sequence[AppPort]) -> Iterator[AddressChange]:
+    def _list_way_rows(self, ports: Sequence[AppPort]) -> Iterator[AddressChange]:
+        """Yield a row of the table of addresses for the app's DNS name, and one for each way."""
         for way in self.by(Via.TASK_NAME):
             if way.destination:
                 yield AddressChange(way.via.value, way.host, way.destination.host, way.clients.value)
@@ -187,7 +192,8 @@ class Reach:
                 kind, number = "random port", f"$PORT{ports.index(way.port)}"
             yield AddressChange(kind, f"{way.host}:{number}", way.successor, way.clients.value)
 
-    def _rows_of_virtual_hosts(self) -> Iterator[AddressChange]:
+    def _list_virtual_host_rows(self) -> Iterator[AddressChange]:
+        """Yield a row of the table of addresses for each virtual host, and another if it was served over HTTPS."""
         for site in self.virtual_hosts:
             route, clients = site.host + site.path.rstrip("/"), audience(site.front, site.front.route_guards).value
             new = f"{route} at {site.entrance}" if site.entrance else ""
@@ -201,7 +207,7 @@ def of(id: str, workload: Deployable, balancing: Balancing) -> Reach:
     """Return the old ways to an app. Service ports come first: they keep their numbers."""
     name, ways = task_name(id), list[Way]()
     for port in workload.offered_ports:
-        ways += _at_balancers(port, balancing)
+        ways += _list_service_port_ways(port, balancing)
     for port in workload.offered_ports:
         # Depending on its configuration, Mesos-DNS answers with the address of the slave or of the container.
         numbers = {port.old_number, 0 if port.is_assigned else port.number} - {0}
@@ -218,8 +224,8 @@ def of(id: str, workload: Deployable, balancing: Balancing) -> Reach:
     return Reach(ways, [VirtualHost(front, *route) for front in balancing.frontends for route in front.routes])
 
 
-def _at_balancers(port: AppPort, balancing: Balancing) -> Iterator[Way]:
-    """Every port has a service port. Without a label, only a load balancer for all groups opened it."""
+def _list_service_port_ways(port: AppPort, balancing: Balancing) -> Iterator[Way]:
+    """Yield the ways to a port through load balancers. Without a label, only a balancer for all groups served it."""
     fronts = [front for front in balancing.frontends if front.port is port and front.has_service_port]
     for front in fronts:
         yield Way(
@@ -230,17 +236,17 @@ def _at_balancers(port: AppPort, balancing: Balancing) -> Iterator[Way]:
 
 
 def audience(front: Frontend, guards: Sequence[Cursor]) -> Audience:
-    """Return who could send requests through a load balancer, past these of its guards."""
+    """Return PUBLIC for a load balancer's port, or RESTRICTED if it has `guards` or may not have been public."""
     return Audience.RESTRICTED if front.doubt or guards else Audience.PUBLIC
 
 
 def task_name(id: str) -> str:
-    """Marathon names a task by the parts of its id in reverse, and Mesos-DNS turns the dots into hyphens."""
+    """Return an app's Mesos-DNS name: the parts of its id in reverse, joined by hyphens."""
     return "-".join(reversed(id[1:].split("/"))).replace(".", "-") + TASK_DOMAINS[0]
 
 
 def spellings(host: str, id: str = "") -> list[str]:
-    """Return all names for which a host of the model stands. With the app's `id`, also Mesos-DNS' names with dots."""
+    """Return all DNS names that are equivalent to a canonical host. With the app's `id`, add the forms with dots."""
     task = host.removesuffix(TASK_DOMAINS[0])
     if task == host:
         return [host]
@@ -252,7 +258,7 @@ def spellings(host: str, id: str = "") -> list[str]:
 
 
 def canonical(host: str) -> str:
-    """Return the host of the model that stands for a name."""
+    """Return a host in lower case. All Mesos-DNS and DC/OS names of one app become its `.marathon.mesos` name."""
     host = host.lower()
     for domain in TASK_DOMAINS:
         if host.endswith(domain):
@@ -261,7 +267,7 @@ def canonical(host: str) -> str:
 
 
 def answers(ways: Sequence[Way], number: int, destination: NewDestination, new_number: int) -> bool:
-    """Whether a client of the `ways` under one name reaches the same port at a destination.
+    """Return whether a client that used these `ways` reaches the same port of the app at `destination`.
 
     It called `number`, and now calls `new_number`. With 0 the port is unknown, so every fixed one must be kept.
     """

@@ -1,4 +1,4 @@
-"""An export from its source to its directory."""
+"""Run an export, from the definitions of its source to the files in its directory."""
 
 from __future__ import annotations
 
@@ -39,9 +39,11 @@ def export(target: Target, content: SourceContent, to: Path) -> ExportReport:
     path, ids = to / decisions.FILE, {item.id for item in content.workloads}
     planned = plan(content, decisions.load(path, target, ids) if os.path.lexists(path) else Decisions())
     files, result = convert(target, planned)
-    result.warnings.extend([*acceptance.warnings(planned, result, path), *_changed_secrets(to, result)])
-    result.warnings.extend([*_idle_decisions(planned), *_uninspected_images(planned)])
-    templates = {decisions.FILE: _template(target, planned, result.proposals)}
+    result.warnings.extend(
+        [*acceptance.warnings(planned, result, path), *_compare_secrets_with_last_export(to, result)]
+    )
+    result.warnings.extend([*_list_ineffective_decisions(planned), *_warn_of_uninspected_images(planned)])
+    templates = {decisions.FILE: _build_decisions_template(target, planned, result.proposals)}
     if target == "kubernetes":
         templates |= kustomization.first_patches(to)
     directory.write(to, target, ids, {**files, **result.files()}, templates)
@@ -49,14 +51,14 @@ def export(target: Target, content: SourceContent, to: Path) -> ExportReport:
 
 
 def convert(target: Target, planned: ExportPlan) -> tuple[dict[str, str], ExportReport]:
-    """Return the text of each file for a target, and the report."""
+    """Return the text of each file for a target, and the report. This completes the ledgers, and writes no file."""
     write, secret_name = _WRITERS[target]
     files = {**write(planned), **secret_script.write(planned, target)}
     clients.report(planned, target)
     return files, report.of(planned, target, secret_name)
 
 
-def _idle_decisions(planned: ExportPlan) -> list[str]:
+def _list_ineffective_decisions(planned: ExportPlan) -> list[str]:
     """Return a warning on decisions that change nothing. It is not an error: earlier releases accepted them."""
     decided = planned.decisions
     images = [container.image.value for app in planned.apps for container in app.workload.containers]
@@ -74,7 +76,7 @@ def _idle_decisions(planned: ExportPlan) -> list[str]:
     return [f"{first(idle, 10)}: matches no image, port or label; correct or remove it"] if idle else []
 
 
-def _uninspected_images(planned: ExportPlan) -> list[str]:
+def _warn_of_uninspected_images(planned: ExportPlan) -> list[str]:
     """Return a warning if the source did not show some images. No remark can then name their volumes."""
     images = {container.image.value for app in planned.apps for container in app.workload.containers}
     unknown = images - {"", *planned.content.images}
@@ -84,8 +86,8 @@ def _uninspected_images(planned: ExportPlan) -> list[str]:
     return [f"{plural(len(unknown), 'image')} not inspected: {risk}; check with `docker image inspect`"]
 
 
-def _changed_secrets(to: Path, result: ExportReport) -> list[str]:
-    """Return warnings on the secrets of the last export in `to`, which the operator may have created already.
+def _compare_secrets_with_last_export(to: Path, result: ExportReport) -> list[str]:
+    """Return warnings on secrets whose meaning has changed since the last export in `to`, or that are gone.
 
     The secrets of a command are numbered, so a key gets another meaning when one before it is added or dropped.
     """
@@ -109,7 +111,7 @@ def _changed_secrets(to: Path, result: ExportReport) -> list[str]:
     return [f"{first(names, 10)}: {message}" for message, names in messages.items() if names]
 
 
-def _template(target: Target, planned: ExportPlan, proposals: dict[str, str]) -> str:
+def _build_decisions_template(target: Target, planned: ExportPlan, proposals: dict[str, str]) -> str:
     images = {app.item.id: [container.image.value for container in app.workload.containers] for app in planned.apps}
     prefixes = {image.partition("/")[0] for app in planned.apps for image in app.images if "/" in image}
     registries = sorted(prefix for prefix in prefixes if "." in prefix or ":" in prefix)

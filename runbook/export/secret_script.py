@@ -1,4 +1,4 @@
-"""The script with which the operator creates namespaces and secrets. It describes each value, and contains none."""
+"""Build the script with which the operator creates namespaces and secrets. It contains no secret value."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def is_needed(plan: ExportPlan) -> bool:
 
 
 def write(plan: ExportPlan, target: str) -> dict[str, str]:
-    """Return the script by its name; nothing if there is nothing to create."""
+    """Return the name and text of `secrets.sh`, or {} if there is nothing to create."""
     if not is_needed(plan):
         return {}
     environment = jinja2.Environment(undefined=jinja2.StrictUndefined, trim_blocks=True)
@@ -55,5 +55,6 @@ def value_file(app: PlannedApp, secret: SecretKey) -> str:
 
 
 def _needs_file(app: PlannedApp, secret: SecretKey) -> bool:
+    """Return whether a secret cannot be typed at a prompt, because it is long or is mounted as a file."""
     mounts = [mount for container in app.workload.containers for mount in container.mounts]
     return secret.is_long or any(mount.kind == "secret" and mount.source == secret.key for mount in mounts)

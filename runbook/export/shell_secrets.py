@@ -27,7 +27,7 @@ def command_line(container: Executable) -> tuple[list[Pieces], list[Pieces], lis
     needed: list[SecretKey] = []
     for part in filter(None, (container.entrypoint, container.arguments)):
         for word in part.into("the command line of the container"):
-            if _script_follows(words):
+            if _is_next_word_a_script(words):
                 needed += secrets_in(word)
                 words.append((script(word, part.at),))
             else:
@@ -42,30 +42,31 @@ def secrets_in(*texts: Pieces) -> list[SecretKey]:
 
 
 def script(text: Pieces, at: Cursor) -> str:
-    """Return shell text that takes each secret from the variable with its key. Remark if one remains code."""
+    """Return shell text that takes each secret from its variable. Add a remark if a shell still reads one as code."""
     result, position, quotes = "", 0, [""]
     for piece in text:
         if isinstance(piece, str):
             result += piece
             continue
-        quote = _open_quote(result, position, quotes)
+        quote = _find_open_quote(result, position, quotes)
         if quote is None or set(piece.punctuation) & set(_SYNTAX[quote]):
-            _report(at)
-            return _evaluated(text)
+            _report_secret_as_code(at)
+            return _wrap_in_eval(text)
         result += _REFERENCE[quote] % piece.key
         position = len(result)
     if _SECOND_SHELL.search(result, 0, position):
-        _report(at)
+        _report_secret_as_code(at)
     return result
 
 
-def _script_follows(words: Sequence[Pieces]) -> bool:
+def _is_next_word_a_script(words: Sequence[Pieces]) -> bool:
+    """Return whether these words end with the `-c` option of a shell."""
     texts = [str(word[0]) for word in words]
     has_shell = any(posixpath.basename(text) in _SHELLS for text in texts)
     return has_shell and bool(re.fullmatch("-[a-z]*c[a-z]*", texts[-1]))
 
 
-def _open_quote(text: str, position: int, quotes: list[str]) -> str | None:
+def _find_open_quote(text: str, position: int, quotes: list[str]) -> str | None:
     """Return the quote that is open at the end of `text`, or an empty text; None after syntax that is not parsed.
 
     Reads from `position`, and updates `quotes`: the open quote for each level of parentheses.
@@ -92,12 +93,12 @@ def _open_quote(text: str, position: int, quotes: list[str]) -> str | None:
     return quotes[-1]
 
 
-def _evaluated(text: Pieces) -> str:
+def _wrap_in_eval(text: Pieces) -> str:
     """Return a command that joins the original text again, and runs it."""
     words = (f'"${piece.key}"' if isinstance(piece, SecretKey) else shlex.quote(piece) for piece in text if piece)
     return f"eval {''.join(words)}"
 
 
-def _report(at: Cursor) -> None:
+def _report_secret_as_code(at: Cursor) -> None:
     reason = "a shell reads the secret as a part of the command; the old value works, but a new one may not"
     at.approximated(reason, "quote each new value for its place, or move the secret to `env`", AS_CODE)

@@ -1,4 +1,4 @@
-"""Where an app that stays on Marathon can be found, whichever of its tasks runs."""
+"""Find a stable address for an app that stays on Marathon: one that holds whichever of its tasks runs."""
 
 from __future__ import annotations
 
@@ -15,21 +15,24 @@ ALL_GROUPS = "*"
 def stable_address(
     workload: Deployable, reach: Reach, balancing: Balancing, balancers: Mapping[str, str], hosts: Mapping[str, str]
 ) -> StableAddress | None:
-    """Return the address that has the most ports of an app.
+    """Return the stable address that serves the most ports of an app, or None if it has none.
 
     `balancers`: the address of marathon-lb for each group. `hosts`: the addresses of the slaves' names.
     """
-    candidates = [*_on_slaves(workload, reach, hosts), *_at_balancers(reach, balancing, balancers)]
+    candidates = [
+        *_list_slave_addresses(workload, reach, hosts),
+        *_list_balancer_addresses(reach, balancing, balancers),
+    ]
     return max((address for address in candidates if address.numbers), key=lambda one: len(one.numbers), default=None)
 
 
-def _on_slaves(workload: Deployable, reach: Reach, hosts: Mapping[str, str]) -> Iterator[StableAddress]:
-    slaves = tuple(hosts.get(name, name) for name in _fixed_slaves(workload))
+def _list_slave_addresses(workload: Deployable, reach: Reach, hosts: Mapping[str, str]) -> Iterator[StableAddress]:
+    slaves = tuple(hosts.get(name, name) for name in _list_fixed_slaves(workload))
     if slaves and all(map(is_reachable, slaves)):
         yield StableAddress(slaves, {way.port: way.number for way in reach.by(Via.HOST_PORT) if way.port})
 
 
-def _fixed_slaves(workload: Deployable) -> list[str]:
+def _list_fixed_slaves(workload: Deployable) -> list[str]:
     """Return the slaves that an app cannot leave: by a constraint, or by its persistent volumes."""
     for rule in workload.constraints:
         names_one = rule.operator in ("CLUSTER", "IS", "LIKE") and rule.value and len(rule.listed) == 1
@@ -39,8 +42,10 @@ def _fixed_slaves(workload: Deployable) -> list[str]:
     return workload.hosts if any(mount.kind == "persistent" for mount in mounts) else []
 
 
-def _at_balancers(reach: Reach, balancing: Balancing, balancers: Mapping[str, str]) -> Iterator[StableAddress]:
-    """HAProxy passes on only TCP. A restricted port may refuse the new nodes, or answer with a redirect."""
+def _list_balancer_addresses(
+    reach: Reach, balancing: Balancing, balancers: Mapping[str, str]
+) -> Iterator[StableAddress]:
+    """Yield each load balancer's address with the app's unrestricted TCP ports there. HAProxy passes on only TCP."""
     for group, address in balancers.items():
         numbers = {}
         for way in reach.by(Via.SERVICE_PORT):

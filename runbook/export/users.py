@@ -1,4 +1,7 @@
-"""The user of a container. Sources: `src/docker/docker.cpp` and `src/launcher/fetcher.cpp` of Mesos 0.28."""
+"""Determine the user of a container.
+
+Sources: `src/docker/docker.cpp` and `src/launcher/fetcher.cpp` of Mesos 0.28.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ OPTIONS = ("user", "u")
 
 
 def user_of(container: Executable, decided: AppDecisions) -> Sourced[str]:
-    """Return the user as USER[:GROUP]; an empty text if that of the image applies."""
+    """Return the user as USER[:GROUP], or "" if that of the image applies. Record the choice in the ledger."""
     options = [Sourced(option.value[1], option.at) for option in container.options if option.value[0] in OPTIONS]
     for user in (container.user, *options):
         user.at.mapped("replaced by decision" if decided.user else "the user of the container")

@@ -1,4 +1,4 @@
-"""The decisions `volumes` and `secret_files`: storage that holds only logs or certificates has no data to move."""
+"""Apply the decisions `volumes` and `secret_files`, for storage that has only logs or certificates."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def apply(workload: Deployable, decided: AppDecisions) -> None:
 
     A decision holds for all mounts of the volume that its path names.
     """
-    choices = _choices(workload, decided)
-    files = _secret_files(workload, decided, choices)
+    choices = _resolve_volume_decisions(workload, decided)
+    files = _add_secret_files(workload, decided, choices)
     for container in workload.containers:
         mounts = []
         for mount in container.mounts:
@@ -51,7 +51,7 @@ def apply(workload: Deployable, decided: AppDecisions) -> None:
 
 
 def _report_data(workload: Deployable, mount: MountedVolume) -> None:
-    """Remark on a volume that is decided to start empty, although its path or a setting of the app calls it data."""
+    """Add a remark if a volume may start empty, although its path or a setting of the app suggests that it has data."""
     settings = [f"{text.at.location[-1]}={text.value}" for text in workload.texts]
     paths = [path for setting in settings for value in _DATA_SETTING.findall(setting) for path in value.split(",")]
     is_named = any(f"{path}/".startswith(f"{mount.path}/") for path in paths)
@@ -60,48 +60,54 @@ def _report_data(workload: Deployable, mount: MountedVolume) -> None:
         mount.at.approximated(reason, "remove the decision, and move the data", DATA)
 
 
-def _choices(workload: Deployable, decided: AppDecisions) -> dict[tuple[str, str], str]:
-    """Return the decision for each volume that has one, by its kind and source."""
+def _resolve_volume_decisions(workload: Deployable, decided: AppDecisions) -> dict[tuple[str, str], str]:
+    """Return the decision for each volume by its kind and source. Raises ParameterError if one fits no volume."""
     lasting = [mount for container in workload.containers for mount in container.mounts if mount.kind in _LASTING]
     choices: dict[tuple[str, str], str] = {}
     for path, choice in decided.volumes.items():
         named = [mount for mount in lasting if mount.path == path]
         if not named:
-            raise _refusal(workload, "volumes", f"the app has no lasting volume at {path}", _one_of(lasting))
+            raise _build_decision_error(
+                workload, "volumes", f"the app has no lasting volume at {path}", _format_path_hint(lasting)
+            )
         for mount in named:
             if choice == "node" and not has_data(mount):
-                raise _refusal(workload, "volumes", f"{path} is no path of the host with data", "remove it")
+                raise _build_decision_error(
+                    workload, "volumes", f"{path} is no path of the host with data", "remove it"
+                )
             if choices.setdefault((mount.kind, mount.source), choice) != choice:
                 message = f"{path} is a second path of a volume that is decided otherwise"
-                raise _refusal(workload, "volumes", message, "name the volume once")
+                raise _build_decision_error(workload, "volumes", message, "name the volume once")
     return choices
 
 
-def _secret_files(
+def _add_secret_files(
     workload: Deployable, decided: AppDecisions, choices: dict[tuple[str, str], str]
 ) -> dict[int, list[MountedVolume]]:
-    """Add a secret for each file. Return their mounts, by the `id` of the mount in which the file was."""
+    """Add a secret to the workload for each of `secret_files`. Return their mounts, by the `id` of the old mount."""
     files: dict[int, list[MountedVolume]] = {}
     for path in dict.fromkeys(map(posixpath.normpath, decided.secret_files)):
-        holders = _holders(workload, path)
+        holders = _find_mounts_with_file(workload, path)
         for mount in holders:
             choice = choices.get((mount.kind, mount.source))
             if mount.path == path and choice:
-                raise _refusal(workload, "secret_files", f"`volumes` also names {path}", "remove one of them")
+                raise _build_decision_error(
+                    workload, "secret_files", f"`volumes` also names {path}", "remove one of them"
+                )
             if mount.path != path and (choice not in ("image", "scratch") or (choice == "scratch" and mount.read_only)):
                 message = f"{path} is in the volume {mount.path}, which may have other files"
                 hint = f"list all files that the app needs from it, and decide `volumes: {{{mount.path}: image}}`"
-                raise _refusal(workload, "secret_files", message, hint)
+                raise _build_decision_error(workload, "secret_files", message, hint)
             content = f"the file {mount.source}{path.removeprefix(mount.path)} of the slave"
-            secret = SecretKey(_key(workload, path), content, content, is_long=True)
+            secret = SecretKey(_choose_secret_key(workload, path), content, content, is_long=True)
             workload.secrets.append(secret)
             mount.at.approximated("a secret replaces a file of the host", "create the secret from that file", DETAIL)
             files.setdefault(id(mount), []).append(MountedVolume("secret", secret.key, path, True, mount.at))
     return files
 
 
-def _holders(workload: Deployable, path: str) -> list[MountedVolume]:
-    """Return for each container the path of the host in which it had a file. Raises ParameterError if none had it."""
+def _find_mounts_with_file(workload: Deployable, path: str) -> list[MountedVolume]:
+    """Return each container's innermost host mount that contains `path`. Raises ParameterError if there is none."""
     holders = []
     for container in workload.containers:
         around = [mount for mount in container.mounts if f"{path}/".startswith(f"{mount.path}/")]
@@ -110,11 +116,12 @@ def _holders(workload: Deployable, path: str) -> list[MountedVolume]:
             holders.append(innermost)
     if not holders:
         hint = "write the path of the file in the container"
-        raise _refusal(workload, "secret_files", f"{path} is in no volume from the host", hint)
+        raise _build_decision_error(workload, "secret_files", f"{path} is in no volume from the host", hint)
     return holders
 
 
-def _key(workload: Deployable, path: str) -> str:
+def _choose_secret_key(workload: Deployable, path: str) -> str:
+    """Return a secret's key for a file's path that the workload does not use yet."""
     name = "FILE_" + re.sub(r"[^A-Z0-9]+", "_", path.upper()).strip("_")[-200:]
     taken = {secret.key.upper() for secret in workload.secrets}
     key, number = name, 1
@@ -124,11 +131,11 @@ def _key(workload: Deployable, path: str) -> str:
     return key
 
 
-def _one_of(mounts: list[MountedVolume]) -> str:
+def _format_path_hint(mounts: list[MountedVolume]) -> str:
     if not mounts:
         return "remove it"
     return f"name one of {', '.join(sorted({mount.path for mount in mounts}))}"
 
 
-def _refusal(workload: Deployable, key: str, message: str, hint: str) -> ParameterError:
+def _build_decision_error(workload: Deployable, key: str, message: str, hint: str) -> ParameterError:
     return ParameterError.of(Path(FILE), f"apps.{workload.id.value}.{key}", message, hint)

@@ -17,7 +17,7 @@ _LONGEST_KEY = 1000  # YAML reads a key only within 1024 characters, unless `?` 
 
 def documents(*values: dict[str, Any], comment: str = "") -> str:
     """Return a YAML stream. Entries whose value is None are left out."""
-    texts = ("".join(f"{line}\n" for line in _lines(value, "")) for value in values)
+    texts = ("".join(f"{line}\n" for line in _format_block(value, "")) for value in values)
     return (f"# {comment}\n" if comment else "") + "---\n".join(texts)
 
 
@@ -28,37 +28,39 @@ def scalar(text: str) -> str:
         return text
     if text.isprintable():
         return f'"{text}"' if '"' not in text and "\\" not in text else "'" + text.replace("'", "''") + "'"
-    return '"' + "".join(map(_escaped, text)) + '"'
+    return '"' + "".join(map(_escape_character, text)) + '"'
 
 
-def _escaped(char: str) -> str:
+def _escape_character(char: str) -> str:
     if char in '"\\':
         return f"\\{char}"
     return char if char.isprintable() else char.encode("unicode_escape").decode()
 
 
-def _lines(value: dict[str, Any] | list[Any], indent: str) -> Iterator[str]:
+def _format_block(value: dict[str, Any] | list[Any], indent: str) -> Iterator[str]:
+    """Yield the lines of a mapping or a list in block style. Entries whose value is None are left out."""
     inner = f"{indent}  "
     if isinstance(value, list):
         for item in value:
             if item and isinstance(item, dict | list):
-                lines = _lines(item, inner)
+                lines = _format_block(item, inner)
                 yield f"{indent}- {next(lines, inner + '{}').removeprefix(inner)}"
                 yield from lines
             else:
-                yield f"{indent}- {_atom(item, inner)}"
+                yield f"{indent}- {_format_leaf(item, inner)}"
         return
     for name, item in value.items():
         key = scalar(name) if len(scalar(name)) < _LONGEST_KEY else f"? {scalar(name)}\n{indent}"
         if item and isinstance(item, dict | list):
-            lines = _lines(item, inner)
+            lines = _format_block(item, inner)
             yield f"{indent}{key}:\n{first}" if (first := next(lines, "")) else f"{indent}{key}: {{}}"
             yield from lines
         elif item is not None:
-            yield f"{indent}{key}: {_atom(item, inner)}"
+            yield f"{indent}{key}: {_format_leaf(item, inner)}"
 
 
-def _atom(value: Any, indent: str) -> str:
+def _format_leaf(value: Any, indent: str) -> str:
+    """Return a scalar or an empty collection as YAML. A plain text of several lines becomes a literal block."""
     if not isinstance(value, str):
         return str(value).lower()  # a boolean, an integer, [] or {}
     lines = value.removesuffix("\n").split("\n")

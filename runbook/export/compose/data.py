@@ -1,4 +1,4 @@
-"""Let data reach Compose before its app: a service that fills volumes, and one that checks them before the start."""
+"""Add two helper services to an app's Compose file: one fills its volumes, and one checks them before the start."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Json = dict[str, Any]
 
 
 def prepare(app: PlannedApp, decisions: Decisions, project: Json, names: set[str]) -> None:
-    """Add both services to the `project` of an app that has data. `names` has those of all services.
+    """Add both services to `project`, and record the data to move in the app. Their names are added to `names`.
 
     Raises ParameterError for a wrong `may_be_empty`.
     """
@@ -41,17 +41,18 @@ def prepare(app: PlannedApp, decisions: Decisions, project: Json, names: set[str
             command = f"docker compose run --rm -T {filler} {volume.mounted_at} < {app.name}-{volume.name}.tgz"
             note_move(app, volume, destination, [command])
     if filled:
-        services[filler] = {**_service(decisions, FILL, filled), "profiles": ["fill"]}
+        services[filler] = {**_build_helper_service(decisions, FILL, filled), "profiles": ["fill"]}
     if checked:
         checker = unused(f"{app.name}-check-data", names)
         script = check_script(volume for volume in volumes if not volume.may_be_empty)
-        services[checker] = _service(decisions, script, checked)
+        services[checker] = _build_helper_service(decisions, script, checked)
         for container in containers:
             others = container.get("depends_on") or {}
             container["depends_on"] = {**others, checker: {"condition": "service_completed_successfully"}}
 
 
-def _service(decisions: Decisions, script: str, mounts: list[Json]) -> Json:
+def _build_helper_service(decisions: Decisions, script: str, mounts: list[Json]) -> Json:
+    """Return a service that runs a script as root with these mounts, and without a network."""
     return {
         "image": decisions.fetch_image,
         "entrypoint": ["/bin/sh", "-c", script.replace("$", "$$"), "sh"],

@@ -1,4 +1,7 @@
-"""Lead the ways to an app to the name, the aliases and the published ports of its service."""
+"""Give each app its Compose name, aliases and published ports.
+
+A *way* is one old host and port at which clients reached an app (`reach.py`).
+"""
 
 from __future__ import annotations
 
@@ -18,11 +21,14 @@ _HOST = "DOCKER-HOST"
 
 
 def lead(plan: ExportPlan) -> list[str]:
-    """Give the ways of all apps their successors. Return the entries of /etc/hosts for the apps that stay."""
+    """Store the new address in each way of each app.
+
+    Return the /etc/hosts entries of the apps that stay on Marathon.
+    """
     for app in plan.apps:
         app.has_service_names = not app.decided.host_network or app.stays
         if app.is_written and not app.workload.is_isolated:
-            _lead_to_service(app)
+            _assign_service_addresses(app)
         elif app.reach.stable:
             destination = app.reach.destinations[app.name] = NewDestination(app.name)
             for way in app.reach.ways:
@@ -37,8 +43,8 @@ def lead(plan: ExportPlan) -> list[str]:
     return entries
 
 
-def _lead_to_service(app: PlannedApp) -> None:
-    """Every name leads to the containers themselves, so a port has only the number on which it listens."""
+def _assign_service_addresses(app: PlannedApp) -> None:
+    """Point each way of an app to its service name or an alias, and to the port on which the container listens."""
     for way in app.reach.ways:
         name = app.name if app.has_service_names else _HOST
         if way.virtual and way.virtual.name and app.has_service_names:
@@ -50,15 +56,15 @@ def _lead_to_service(app: PlannedApp) -> None:
 
 
 def settings(app: PlannedApp, published: set[tuple[int, str]]) -> Json:
-    """Return the network settings of an app's service. All apps share `published`, the taken ports of the host."""
+    """Return the network settings of an app's service. Add the host ports that it takes to `published`."""
     _report_balancer(app)
     if app.on_host_network:
-        _share_host(app, published)
+        _claim_ports_on_host_network(app, published)
         return {"network_mode": "host"}
     if app.workload.is_isolated:
         return {"network_mode": "none"}
     offered = app.workload.offered_ports
-    ports = [entry for port in offered if port.is_published for entry in _publish(app, port, published)]
+    ports = [entry for port in offered if port.is_published for entry in _publish_port(app, port, published)]
     aliases = sorted({*app.reach.destinations, *app.reach.kept_names} - {app.name})
     return {
         "ports": list(dict.fromkeys(ports)) or None,
@@ -79,11 +85,14 @@ def extra_hosts(app: PlannedApp) -> list[str]:
     return [f"{_NODE}:host-gateway"] if OfInstance.NODE in values else []
 
 
-def _publish(app: PlannedApp, port: AppPort, published: set[tuple[int, str]]) -> list[str]:
-    """Publish a port at its fixed number or its service port; else at a random one, as Mesos did."""
+def _publish_port(app: PlannedApp, port: AppPort, published: set[tuple[int, str]]) -> list[str]:
+    """Return the `ports` entries for a port, and add its number to `published`. Record any change for the report.
+
+    It keeps its fixed number or its service port if that is free, and otherwise gets a random one, as under Mesos.
+    """
     service = 0 if app.balancing.is_restricted(port) else port.service
     old = port.old_number or service
-    is_kept = bool(old) and _claim(app, port, old, published)
+    is_kept = bool(old) and _claim_host_port(app, port, old, published)
     if old and not app.stays:
         new = f"{_HOST}:{old}" if is_kept else ""
         app.reach.further.append(AddressChange("published port", f"port {old}", new, Audience.HOSTS.value))
@@ -95,7 +104,11 @@ def _publish(app: PlannedApp, port: AppPort, published: set[tuple[int, str]]) ->
     return [f"{prefix}{port.number}/{protocol}" for protocol in port.protocols]
 
 
-def _claim(app: PlannedApp, port: AppPort, number: int, published: set[tuple[int, str]]) -> bool:
+def _claim_host_port(app: PlannedApp, port: AppPort, number: int, published: set[tuple[int, str]]) -> bool:
+    """Add a host port to `published`, and return True.
+
+    Return False if it is taken, or the app has several instances.
+    """
     claimed = {(number, protocol) for protocol in port.protocols}
     if app.workload.instances.value > 1 or not published.isdisjoint(claimed):
         return False
@@ -103,9 +116,10 @@ def _claim(app: PlannedApp, port: AppPort, number: int, published: set[tuple[int
     return True
 
 
-def _share_host(app: PlannedApp, published: set[tuple[int, str]]) -> None:
+def _claim_ports_on_host_network(app: PlannedApp, published: set[tuple[int, str]]) -> None:
+    """Add the ports of an app on the host's network to `published`. Add remarks on conflicts, and on uses of $HOST."""
     for port in app.workload.offered_ports:
-        if not _claim(app, port, port.number, published):
+        if not _claim_host_port(app, port, port.number, published):
             reason = f"another instance or app also needs port {port.number} of the host; only one of them starts"
             port.at.approximated(reason, "run one instance, decide other `ports`, or remove `host_network`", ADDRESS)
     for text in app.workload.texts:
@@ -116,7 +130,7 @@ def _share_host(app: PlannedApp, published: set[tuple[int, str]]) -> None:
 
 
 def _report_balancer(app: PlannedApp) -> None:
-    """Make one remark for all labels: nothing reads any of them."""
+    """Add one remark for all load balancer labels of an app: under Compose nothing reads them."""
     frontends = app.balancing.frontends
     guards = ", ".join(at.name for front in frontends for at in front.protections)
     hint = f"put a proxy in front, with the restrictions of {guards}" if guards else "put a proxy in front"

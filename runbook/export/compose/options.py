@@ -1,4 +1,4 @@
-"""The resources of a container and the options of `docker run`, as settings of a service of Compose."""
+"""Translate a container's resources and its `docker run` options into the settings of a Compose service."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ _LISTS = {"cap-add": "cap_add", "cap-drop": "cap_drop", "dns": "dns", "dns-searc
 
 
 def escaped(text: str) -> str:
-    """Keep Compose from expanding variables."""
+    """Return the text with each `$` doubled, so that Compose expands no variable."""
     return text.replace("$", "$$")
 
 
 def resources(container: Executable) -> Json:
-    """Return the shares and limits of a service."""
+    """Return the CPU, memory and GPU settings of a service, and record their conversion in the ledger."""
     cpus = container.cpus.into("cpu_shares")
     container.mem.at.mapped("mem_limit")
     limits = {name: limit.into("cpus or mem_limit") for name, limit in container.limits.items()}
@@ -48,7 +48,7 @@ def resources(container: Executable) -> Json:
 
 
 def apply_option(key: str, value: str, at: Cursor, service: Json) -> None:
-    """Apply an option of `docker run`."""
+    """Add an option of `docker run` to `service`, and record in the ledger whether it has an equivalent."""
     text = escaped(value)
     name, equals, setting = text.partition("=")
     limit = re.fullmatch("([a-z]+)=(-1|[0-9]{1,18})(?::(-1|[0-9]{1,18}))?", value)

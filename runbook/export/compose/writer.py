@@ -28,7 +28,7 @@ SHARED = Cause("shared-by-instances", "Instances share a name or files that each
 
 
 def write(plan: ExportPlan) -> dict[str, str]:
-    """Return the text of each file, and note in the ledgers what became of each part."""
+    """Return the text of each Compose file by its name, and record the conversion of each field in the ledgers."""
     names, published, files = {app.name for app in plan.apps}, set[tuple[int, str]](), {}
     staying = compose_network.lead(plan)
     for app in plan.apps:
@@ -71,30 +71,33 @@ class ProjectBuilder:
     def build(self) -> Json:
         """Return the services with their volumes and secrets. The containers of a pod share the first one's network."""
         app, workload = self.app, self.app.workload
-        shared, network = self._shared(), compose_network.settings(app, self.published)
+        shared, network = self._build_shared_settings(), compose_network.settings(app, self.published)
         services: dict[str, Json] = {}
         for container, image in zip(workload.containers, app.images, strict=True):
             name = unused(dns_label(f"{app.name}-{container.name}"), self.names) if services else app.name
             joined = {"network_mode": f"service:{app.name}"} if services else network
-            after = {other.name: _condition(other) for other in app.after if other.workload.instances.value}
+            after = {other.name: _build_start_condition(other) for other in app.after if other.workload.instances.value}
             sandbox: Json = {"type": "volume", "target": SANDBOX}
             is_prepared = self._needs_prepared_sandbox(container)
             if is_prepared:
-                sandbox["source"] = self._volume("sandbox", f"{container.name}-sandbox")
-            service = services[name] = {"image": image, **self._service(container, sandbox), **joined, **shared}
+                sandbox["source"] = self._declare_volume("sandbox", f"{container.name}-sandbox")
+            service = services[name] = {"image": image, **self._build_service(container, sandbox), **joined, **shared}
             if name == app.name:
                 hosts = [*service.get("extra_hosts", ()), *compose_network.extra_hosts(app), *self.staying]
                 service["extra_hosts"] = hosts or None
             if is_prepared:
                 fetcher = unused(f"{name}-fetch", self.names)
-                services[fetcher] = self._fetcher(container, sandbox)
+                services[fetcher] = self._build_fetch_service(container, sandbox)
                 after[fetcher] = {"condition": "service_completed_successfully"}
             service["depends_on"] = after or None
         volumes: Json = {name: {} for name in self._volumes.values()}
         return {"services": services, "volumes": volumes or None, "secrets": self._secrets or None}
 
     def _needs_prepared_sandbox(self, container: Executable) -> bool:
-        """Whether an empty volume that belongs to root is not enough. Replicas share any other: remark on that."""
+        """Return whether a helper must fill the sandbox or set its owner.
+
+        If so, add a remark that replicas share it.
+        """
         places = [download.at for download in container.downloads]
         places += [mount.at for mount in container.mounts if mount.kind == "sandbox"]
         user = users.user_of(container, self.app.decided)
@@ -107,8 +110,8 @@ class ProjectBuilder:
             places[0].approximated("all instances share one sandbox", "check that they do not write to it", SHARED)
         return bool(places)
 
-    def _shared(self) -> Json:
-        """Return what all services of the app have in common."""
+    def _build_shared_settings(self) -> Json:
+        """Return the settings that all services of the app share, and record their conversion in the ledger."""
         workload = self.app.workload
         replicas = workload.instances.into("deploy.replicas")
         if replicas > 1 and len(workload.containers) > 1:
@@ -137,30 +140,33 @@ class ProjectBuilder:
             "labels": labels,
         }
 
-    def _service(self, container: Executable, sandbox: Json) -> Json:
+    def _build_service(self, container: Executable, sandbox: Json) -> Json:
+        """Return the service for one container, without image and network. Record its conversion in the ledger."""
         entrypoint, arguments, secrets = shell_secrets.command_line(container)
         secrets += shell_secrets.secrets_in(*(check.command for check in container.health[:1]))
         service: Json = {
             "pull_policy": "always" if container.always_pull.into("pull_policy") else None,
-            "entrypoint": [self._text(word) for word in entrypoint] or None,
-            "command": [self._text(word) for word in arguments] or None,
+            "entrypoint": [self._render_text(word) for word in entrypoint] or None,
+            "command": [self._render_text(word) for word in arguments] or None,
             "working_dir": escaped(container.working_directory) or None,
             "user": escaped(users.user_of(container, self.app.decided).value) or None,
             "tty": container.tty.into("tty") or None,
             "privileged": (container.privileged and container.privileged.into("privileged")) or None,
-            "environment": self._environment(container) | {secret.key: self._text((secret,)) for secret in secrets},
+            "environment": self._build_environment(container)
+            | {secret.key: self._render_text((secret,)) for secret in secrets},
             **resources(container),
-            "healthcheck": self._healthcheck(container),
-            "volumes": self._mounts(container, sandbox),
+            "healthcheck": self._build_healthcheck(container),
+            "volumes": self._build_mounts(container, sandbox),
         }
         for option in container.options:
             if option.value[0] not in users.OPTIONS:
                 apply_option(*option.value, option.at, service)
         files = [mount for mount in container.mounts if mount.kind == "secret"]
-        mounted = [{"source": self._declared(mount.source), "target": escaped(mount.path)} for mount in files]
-        return {**service, "secrets": [*mounted, *self._guards()] or None}
+        mounted = [{"source": self._declare_secret(mount.source), "target": escaped(mount.path)} for mount in files]
+        return {**service, "secrets": [*mounted, *self._take_needed_secrets()] or None}
 
-    def _fetcher(self, container: Executable, sandbox: Json) -> Json:
+    def _build_fetch_service(self, container: Executable, sandbox: Json) -> Json:
+        """Return the service that downloads a container's URIs into its sandbox, and mark them as mapped."""
         for download in container.downloads:
             download.at.mapped("a service that fills the sandbox")
         script = fetch_script(container, users.sandbox_owner(container, self.app.decided))
@@ -168,35 +174,37 @@ class ProjectBuilder:
         return {
             "image": self.fetch_image,
             "entrypoint": ["/bin/sh", "-c", escaped(script)],
-            "environment": {secret.key: self._text((secret,)) for secret in secrets} or None,
+            "environment": {secret.key: self._render_text((secret,)) for secret in secrets} or None,
             "volumes": [sandbox],
             "extra_hosts": self.staying or None,
-            "secrets": self._guards() or None,
+            "secrets": self._take_needed_secrets() or None,
         }
 
-    def _text(self, text: Pieces) -> str:
-        """Return a text in which Compose puts the secrets back."""
+    def _render_text(self, text: Pieces) -> str:
+        """Return the text with a Compose variable for each secret, and add those secrets to `_needed`."""
         self._needed |= {piece.key: None for piece in text if isinstance(piece, SecretKey)}
         return "".join(
             f"${{{secret_variable(self.app, piece.key)}}}" if isinstance(piece, SecretKey) else escaped(piece)
             for piece in text
         )
 
-    def _guards(self) -> list[Json]:
-        """Return the secrets in the texts since the last call.
+    def _take_needed_secrets(self) -> list[Json]:
+        """Return a `secrets` entry for each secret in `_needed`, declare it in the project, and empty `_needed`.
 
         A variable that is not set becomes an empty text, but Compose starts no service whose secret is not set.
         Compose also puts each into a file, which by default all users of the container could read.
         """
         needed, self._needed = self._needed, {}
-        return [{"source": self._declared(key), "mode": 0o400} for key in needed]
+        return [{"source": self._declare_secret(key), "mode": 0o400} for key in needed]
 
-    def _declared(self, key: str) -> str:
+    def _declare_secret(self, key: str) -> str:
+        """Add a secret to those of the project, and return its name there."""
         variable = secret_variable(self.app, key)
         self._secrets[variable.lower()] = {"environment": variable}
         return variable.lower()
 
-    def _environment(self, container: Executable) -> dict[str, str]:
+    def _build_environment(self, container: Executable) -> dict[str, str]:
+        """Return the container's variables, and record each in the ledger. Invalid names are left out."""
         environment = {}
         for name, variable in container.environment.items():
             if variable.at is not None and not re.fullmatch(r"[^\s=$]+", name):
@@ -207,10 +215,14 @@ class ProjectBuilder:
             value = variable.value
             if value is OfInstance.ADDRESS or value is OfInstance.NODE:
                 value = compose_network.host(self.app, value)
-            environment[name] = self.app.name if isinstance(value, OfInstance) else self._text((value,))
+            environment[name] = self.app.name if isinstance(value, OfInstance) else self._render_text((value,))
         return environment
 
-    def _healthcheck(self, container: Executable) -> Json | None:
+    def _build_healthcheck(self, container: Executable) -> Json | None:
+        """Return the container's first health check for Compose, or None.
+
+        Add remarks on it, and refuse all other checks.
+        """
         for check in container.readiness:
             check.at.refused(
                 "Compose has no readiness checks", "make it the health check if others must wait for it", CHECK
@@ -224,7 +236,11 @@ class ProjectBuilder:
         reason = "the check runs inside the container, and Compose replaces no unhealthy container"
         hint = f"check that the image has {needs}; watch the health from outside"
         check.at.approximated(reason, hint, DETAIL)
-        test = shell_secrets.script(check.command, check.at) if check.kind == "command" else _test(check)
+        test = (
+            shell_secrets.script(check.command, check.at)
+            if check.kind == "command"
+            else _build_port_check_command(check)
+        )
         return {
             "test": ["CMD-SHELL", escaped(test)],
             "interval": f"{check.interval}s",
@@ -233,19 +249,24 @@ class ProjectBuilder:
             "start_period": f"{check.grace + check.delay}s",
         }
 
-    def _mounts(self, container: Executable, sandbox: Json) -> list[Json]:
+    def _build_mounts(self, container: Executable, sandbox: Json) -> list[Json]:
+        """Return the container's `volumes` entries, beginning with the sandbox, and record each mount in the ledger."""
         entries, paths = [sandbox], {SANDBOX}
         for mount in container.mounts:
             if mount.path in paths:
                 mount.at.refused("another volume has the same path", "remove one of them", NO_EQUIVALENT)
             elif mount.kind != "secret":
                 target = {"target": escaped(mount.path), "read_only": mount.read_only or None}
-                entries.append({**self._storage(mount, sandbox), **target})
+                entries.append({**self._build_mount_source(mount, sandbox), **target})
             paths.add(mount.path)
             mount.at.mapped("secrets" if mount.kind == "secret" else "volumes")
         return entries
 
-    def _storage(self, mount: MountedVolume, sandbox: Json) -> Json:
+    def _build_mount_source(self, mount: MountedVolume, sandbox: Json) -> Json:
+        """Return the type and source of a mount.
+
+        Declare its volume if it needs one, and add remarks on shared files.
+        """
         if mount.kind == "sandbox":
             options: Json = {"nocopy": True}  # Mesos' bind mount hid the files of the image
             if mount.source != ".":
@@ -260,21 +281,22 @@ class ProjectBuilder:
         if mount.kind == "host":
             # Without the directory the start must fail: a database would begin again with no data.
             return {"type": "bind", "source": escaped(mount.source), "bind": {"create_host_path": False}}
-        name = self._volume(mount.kind, mount.source)
+        name = self._declare_volume(mount.kind, mount.source)
         return {"type": "volume", "source": name}
 
     def _is_mounted_once(self, mount: MountedVolume) -> bool:
         mounts = [other for container in self.app.workload.containers for other in container.mounts]
         return sum((other.kind, other.source) == (mount.kind, mount.source) for other in mounts) == 1
 
-    def _volume(self, kind: str, source: str) -> str:
+    def _declare_volume(self, kind: str, source: str) -> str:
+        """Return the project's volume name for this storage. The first call reserves that name in `names`."""
         if (kind, source) not in self._volumes:
             self._volumes[kind, source] = unused(dns_label(f"{self.app.name}-{source}"), self.names)
         return self._volumes[kind, source]
 
 
 def _report_awaited_checks(app: PlannedApp) -> None:
-    """Remark on the checks of dependencies that need a program which the image may lack."""
+    """Add a remark to each HTTP check of a dependency: it now needs curl or wget in the image."""
     for other in app.after:
         for check in other.workload.containers[0].health[:1]:
             if check.kind in ("http", "https"):
@@ -282,11 +304,11 @@ def _report_awaited_checks(app: PlannedApp) -> None:
                 check.at.approximated(reason, "check that the image has sh, and curl or wget", differences.UNHEALTHY)
 
 
-def _condition(app: PlannedApp) -> Json:
+def _build_start_condition(app: PlannedApp) -> Json:
     return {"condition": "service_healthy" if app.workload.containers[0].health else "service_started"}
 
 
-def _test(check: HealthProbe) -> str:
+def _build_port_check_command(check: HealthProbe) -> str:
     """Return the command for a check of a port. Few images have a client for TCP, so the list of sockets is read."""
     if check.kind == "tcp":
         return f"grep -qs ':{check.port:04X} 0*:0000 0A' /proc/net/tcp /proc/net/tcp6"
@@ -296,7 +318,7 @@ def _test(check: HealthProbe) -> str:
 
 
 def _report_instance_variables(app: PlannedApp, replicas: int) -> None:
-    """Remark on the use of variables that differed by instance: all replicas of a service have one environment."""
+    """Add remarks on uses of $HOST and other per-instance variables: all replicas have one environment."""
     environment = app.workload.containers[0].environment
     names = [name for name, item in environment.items() if item.value in (OfInstance.ADDRESS, OfInstance.NAME)]
     for text in app.workload.texts:

@@ -1,4 +1,4 @@
-"""Let data reach Kubernetes before its app: claims, pods that fill volumes, and a check before each start.
+"""Build the objects that bring data to Kubernetes: claims, pods that fill volumes, and a check before each start.
 
 A StatefulSet uses an existing claim with the name TEMPLATE-SET-ORDINAL (source: `stateful_set_utils.go` of Kubernetes).
 """
@@ -25,7 +25,7 @@ _MOST_INSTANCES = 1000
 
 
 def prepare(app: PlannedApp, decisions: Decisions, controller: Json) -> dict[str, str]:
-    """Add the check of its volumes to a Deployment or StatefulSet, and return the text of the app's files in data/.
+    """Add the volume check to `controller`, record the app's data moves, and return the text of its files in data/.
 
     Claims have a file of their own, so that `kubectl delete -f` of the pods deletes no data.
     Raises ParameterError for a wrong `may_be_empty`.
@@ -47,6 +47,8 @@ def prepare(app: PlannedApp, decisions: Decisions, controller: Json) -> dict[str
 
 @dataclass
 class _DataObjects:
+    """Builds the data objects of one app. `controller` is its Deployment or StatefulSet."""
+
     app: PlannedApp
     decisions: Decisions
     controller: Json
@@ -58,7 +60,7 @@ class _DataObjects:
         self.ordinals = range(min(self.app.workload.instances.value or 1, _MOST_INSTANCES))
 
     def add_check(self, volumes: list[MovedVolume]) -> None:
-        """Add the init container. It also notices a missing hostPath, which becomes an empty directory."""
+        """Add an init container to the app's pod that fails if one of these volumes is empty or partly copied."""
         if not volumes:
             return
         others = self.pod.get("initContainers") or []
@@ -68,7 +70,7 @@ class _DataObjects:
             "command": ["/bin/sh", "-c", escaped(check_script(volumes))],
             "terminationMessagePolicy": "FallbackToLogsOnError",
             "securityContext": {"runAsUser": 0},
-            "volumeMounts": [{**self._mount(volume), "readOnly": True} for volume in volumes],
+            "volumeMounts": [{**self._build_volume_mount(volume), "readOnly": True} for volume in volumes],
         }
         self.pod["initContainers"] = [check, *others]
 
@@ -79,47 +81,52 @@ class _DataObjects:
         for ordinal in self.ordinals:
             for template in self.controller["spec"]["volumeClaimTemplates"]:
                 name = f"{template['metadata']['name']}-{self.app.name}-{ordinal}"
-                claims.append({**self._head("PersistentVolumeClaim", name, labels), "spec": template["spec"]})
+                claims.append({**self._build_header("PersistentVolumeClaim", name, labels), "spec": template["spec"]})
         return claims
 
     def script(self) -> Json:
         """Return the ConfigMap with the script that fills a volume."""
-        return {**self._head("ConfigMap", self.name, self.labels), "data": {"fill": FILL}}
+        return {**self._build_header("ConfigMap", self.name, self.labels), "data": {"fill": FILL}}
 
     def pods_on_nodes(self, volumes: list[MovedVolume]) -> list[Json]:
-        """Return a pod for the successor of each host with data, and note the moves."""
+        """Return a fill pod for each node that gets host data, and add the moves to `app.moves`."""
         if not volumes:
             return []
         successors = data_nodes(self.app, self.decisions)
         taken: set[str] = set()
         nodes = {unused(dns_label(node), taken): node for node in successors if LABEL.fullmatch(node)}
         for volume in volumes:
-            commands = [self._command(suffix, volume) for suffix in nodes]
+            commands = [self._format_fill_command(suffix, volume) for suffix in nodes]
             note_move(self.app, volume, "the same path on the node", commands)
-        names = {self._name(volume) for volume in volumes}
+        names = {self._find_volume_name(volume) for volume in volumes}
         sources = [source for source in self.pod["volumes"] if source["name"] in names]
         return [
-            self._filler(suffix, volumes, sources, {"nodeSelector": {_HOSTNAME: node}}, {})
+            self._build_fill_pod(suffix, volumes, sources, {"nodeSelector": {_HOSTNAME: node}}, {})
             for suffix, node in nodes.items()
         ]
 
     def pods_with_claims(self, volumes: list[MovedVolume]) -> list[Json]:
-        """Return a pod for each instance, and note the moves."""
+        """Return a fill pod for the claims of each instance, and add the moves to `app.moves`."""
         for volume in volumes:
-            destination = f"the claims {self._name(volume)}-{self.app.name}-N, one for each instance"
-            note_move(self.app, volume, destination, [self._command(str(ordinal), volume) for ordinal in self.ordinals])
+            destination = f"the claims {self._find_volume_name(volume)}-{self.app.name}-N, one for each instance"
+            note_move(
+                self.app,
+                volume,
+                destination,
+                [self._format_fill_command(str(ordinal), volume) for ordinal in self.ordinals],
+            )
         labels = {**self.labels, "app.kubernetes.io/component": "claims"}
         pods = []
         for ordinal in self.ordinals:
             sources = [
                 {"name": name, "persistentVolumeClaim": {"claimName": f"{name}-{self.app.name}-{ordinal}"}}
-                for name in dict.fromkeys(map(self._name, volumes))
+                for name in dict.fromkeys(map(self._find_volume_name, volumes))
             ]
-            pods.append(self._filler(str(ordinal), volumes, sources, self._placement(labels), labels))
+            pods.append(self._build_fill_pod(str(ordinal), volumes, sources, self._build_placement(labels), labels))
         return pods
 
-    def _placement(self, labels: Json) -> Json:
-        """Return the app's placement for pods with `labels`: a claim may stay on the node of its first pod."""
+    def _build_placement(self, labels: Json) -> Json:
+        """Return the app's affinity and spread for fill pods with `labels`: a claim may stay on its first node."""
         selector = {"matchLabels": labels}
         affinity = _with_selector(self.pod.get("affinity") or {}, selector)
         ports = [port for container in self.pod["containers"] for port in container.get("ports") or ()]
@@ -130,13 +137,16 @@ class _DataObjects:
         spread = _with_selector(self.pod.get("topologySpreadConstraints"), selector)
         return {"affinity": affinity or None, "topologySpreadConstraints": spread}
 
-    def _filler(self, suffix: str, volumes: list[MovedVolume], sources: list[Json], place: Json, labels: Json) -> Json:
+    def _build_fill_pod(
+        self, suffix: str, volumes: list[MovedVolume], sources: list[Json], place: Json, labels: Json
+    ) -> Json:
+        """Return a pod that mounts these volumes and sleeps, so that the operator can run the fill script in it."""
         container = {
             "name": "fill",
             "image": self.decisions.fetch_image,
             "command": ["sleep", "2147483647"],
             "securityContext": {"runAsUser": 0},
-            "volumeMounts": [{"name": _SCRIPT, "mountPath": "/script"}, *map(self._mount, volumes)],
+            "volumeMounts": [{"name": _SCRIPT, "mountPath": "/script"}, *map(self._build_volume_mount, volumes)],
         }
         spec = {
             "automountServiceAccountToken": False,
@@ -146,21 +156,21 @@ class _DataObjects:
             "containers": [container],
             "volumes": [{"name": _SCRIPT, "configMap": {"name": self.name}}, *sources],
         }
-        return {**self._head("Pod", f"{self.name}-{suffix}", self.labels | labels), "spec": spec}
+        return {**self._build_header("Pod", f"{self.name}-{suffix}", self.labels | labels), "spec": spec}
 
-    def _command(self, suffix: str, volume: MovedVolume) -> str:
+    def _format_fill_command(self, suffix: str, volume: MovedVolume) -> str:
         kubectl = f"kubectl -n {self.app.namespace}" if self.app.namespace else "kubectl"
         archive = f"{self.app.name}-{suffix}-{volume.name}.tgz"
         return f"{kubectl} exec -i {self.name}-{suffix} -- sh /script/fill {volume.mounted_at} < {archive}"
 
-    def _head(self, kind: str, name: str, labels: Json) -> Json:
+    def _build_header(self, kind: str, name: str, labels: Json) -> Json:
         metadata = {"name": name, "namespace": self.app.namespace, "labels": labels}
         return {"apiVersion": "v1", "kind": kind, "metadata": metadata}
 
-    def _mount(self, volume: MovedVolume) -> Json:
-        return {"name": self._name(volume), "mountPath": volume.mounted_at}
+    def _build_volume_mount(self, volume: MovedVolume) -> Json:
+        return {"name": self._find_volume_name(volume), "mountPath": volume.mounted_at}
 
-    def _name(self, volume: MovedVolume) -> str:
+    def _find_volume_name(self, volume: MovedVolume) -> str:
         """Return the name of a volume in the app's pod."""
         mounts = self.pod["containers"][volume.container]["volumeMounts"]
         return next(str(mount["name"]) for mount in mounts if mount["mountPath"] == volume.path)

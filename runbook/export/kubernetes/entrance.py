@@ -1,4 +1,4 @@
-"""Lead virtual hosts to Ingresses or to routes of the Gateway API, with their TLS and their redirects.
+"""Translate virtual hosts into Ingresses or Gateway API routes, with their TLS and redirects.
 
 An Ingress has no field for a redirect, so that needs the name of the controller.
 Sources: kubernetes/api (`networking/v1`); the Gateway API's definitions of Gateway and HTTPRoute; ingress-nginx,
@@ -27,18 +27,18 @@ _GATEWAY_API = "gateway.networking.k8s.io/v1"
 
 
 def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json]:
-    """Return the routes of an app, whose Services are written. `taken` has the names in its namespace."""
+    """Return the Ingresses or routes of an app, and mark its routed virtual hosts. New names are added to `taken`."""
     _report_settings(app)
     main = app.reach.destinations.get(app.name)
     for site in app.reach.virtual_hosts:
         port = site.front.port
-        if _is_published(app, site, decisions) and main and main.leads(number_of(app, port), port):
+        if _decide_whether_to_route(app, site, decisions) and main and main.leads(number_of(app, port), port):
             site.entrance = "the gateway" if decisions.gateway_class else "the ingress controller"
             site.has_tls = site.front.has_tls and bool(decisions.certificate_of(site.host))
     sites = [site for site in app.reach.virtual_hosts if site.entrance]
     if decisions.gateway_class:
-        return _http_routes(app, sites, decisions, taken)
-    return _ingresses(app, sites, decisions, taken)
+        return _build_http_routes(app, sites, decisions, taken)
+    return _build_ingresses(app, sites, decisions, taken)
 
 
 def gateway(plan: ExportPlan) -> Json | None:
@@ -54,7 +54,7 @@ def gateway(plan: ExportPlan) -> Json | None:
         allowed = {"namespaces": {"from": "Selector", "selector": {"matchExpressions": [among]}}}
     listeners = {"http": {"name": "http", "protocol": "HTTP", "port": 80, "allowedRoutes": allowed}}
     for host in sorted({site.host for _, site in sites if site.has_tls}):
-        name = _listener(host, decisions)
+        name = _name_listener(host, decisions)
         listeners[name] = {
             "name": name,
             "protocol": "HTTPS",
@@ -69,6 +69,7 @@ def gateway(plan: ExportPlan) -> Json | None:
 
 
 def _report_settings(app: PlannedApp) -> None:
+    """Add remarks on the load balancer labels of an app that cannot be exported."""
     for at in app.balancing.unusable if app.decided.ingress is not False else ():
         reason = "the labels name no host, path and listening port that an Ingress can have"
         at.refused(reason, "write the Ingress by hand, or decide `ingress: false`", BALANCER)
@@ -80,6 +81,7 @@ def _report_settings(app: PlannedApp) -> None:
 
 
 def _report_certificate(app: PlannedApp, at: Cursor) -> None:
+    """Add a remark that the Service lacks the certificate of the load balancer's service port."""
     reason = "the load balancer used this certificate only on the service port; the Service has no TLS"
     if app.decided.service_type == "ClusterIP":
         at.refused(reason, "for a virtual host, `tls` names the certificate", DETAIL)
@@ -87,8 +89,10 @@ def _report_certificate(app: PlannedApp, at: Cursor) -> None:
         at.refused(reason, "decide the app's `service_type`: ClusterIP if no client outside used this port", BALANCER)
 
 
-def _is_published(app: PlannedApp, site: VirtualHost, decisions: Decisions) -> bool:
-    """Without a decision, only a host that was public, and that keeps all its protection, gets a route.
+def _decide_whether_to_route(app: PlannedApp, site: VirtualHost, decisions: Decisions) -> bool:
+    """Return whether a virtual host gets a route, and add remarks on any protection that it would lose.
+
+    Without a decision, only a public host that keeps all its protection gets one.
 
     No decision drops the protection of an app that stays: nobody is asked to read its remarks.
     """
@@ -96,7 +100,7 @@ def _is_published(app: PlannedApp, site: VirtualHost, decisions: Decisions) -> b
     if decided is False:
         return False
     lost: list[tuple[Cursor, str]] = [(at, "add the setting in patches/") for at in front.route_guards]
-    if front.redirect is not None and not _redirects(site, decisions):
+    if front.redirect is not None and not _has_redirect(site, decisions):
         lost.append((front.redirect, "decide `tls`, with `gateway_class` or `ingress_controller`"))
     is_published = (decided or not (front.doubt or lost)) and not (app.stays and lost)
     if front.doubt and not is_published:
@@ -115,6 +119,7 @@ def _is_published(app: PlannedApp, site: VirtualHost, decisions: Decisions) -> b
 
 
 def _report_tls(front: Frontend, host: str, decisions: Decisions) -> None:
+    """Add a remark if a virtual host has no certificate decided, or if the controller may redirect its HTTP."""
     if decisions.tls is False:
         return
     if not decisions.certificate_of(host):
@@ -129,17 +134,17 @@ def _can_redirect(decisions: Decisions) -> bool:
     return bool(decisions.gateway_class or decisions.ingress_controller)
 
 
-def _redirects(site: VirtualHost, decisions: Decisions) -> bool:
-    """Whether the new entrance answers HTTP with a redirect to HTTPS."""
+def _has_redirect(site: VirtualHost, decisions: Decisions) -> bool:
+    """Return whether the new ingress or gateway redirects this host's HTTP to HTTPS."""
     has_certificate = site.front.has_tls and bool(decisions.certificate_of(site.host))
     return site.front.redirect is not None and has_certificate and _can_redirect(decisions)
 
 
-def _ingresses(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions, taken: set[str]) -> list[Json]:
-    """A redirect applies to a whole Ingress, so the hosts with one get their own."""
+def _build_ingresses(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions, taken: set[str]) -> list[Json]:
+    """Return the Ingresses for these virtual hosts, with any Traefik Middleware. Redirected hosts get their own."""
     result: list[Json] = []
     for redirects in (False, True):
-        chosen = [site for site in sites if _redirects(site, decisions) == redirects]
+        chosen = [site for site in sites if _has_redirect(site, decisions) == redirects]
         if not chosen:
             continue
         head = {**metadata(app), "name": unused(f"{app.name}-https", taken) if result else app.name}
@@ -158,22 +163,23 @@ def _ingresses(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions, 
         spec = {
             "ingressClassName": decisions.ingress_class,
             "tls": [{"hosts": list(hosts), "secretName": name} for name, hosts in certificates.items()] or None,
-            "rules": [_ingress_rule(app, site) for site in chosen],
+            "rules": [_build_ingress_rule(app, site) for site in chosen],
         }
         head = {**head, "annotations": annotations}
         result.append({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": head, "spec": spec})
     return result
 
 
-def _ingress_rule(app: PlannedApp, site: VirtualHost) -> Json:
+def _build_ingress_rule(app: PlannedApp, site: VirtualHost) -> Json:
     backend = {"service": {"name": app.name, "port": {"number": number_of(app, site.front.port)}}}
     return {"host": site.host, "http": {"paths": [{"path": site.path, "pathType": "Prefix", "backend": backend}]}}
 
 
-def _http_routes(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions, taken: set[str]) -> list[Json]:
+def _build_http_routes(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions, taken: set[str]) -> list[Json]:
+    """Return an HTTPRoute for each virtual host, and one for each redirect. Their names are added to `taken`."""
     result = []
 
-    def add(site: VirtualHost, listeners: list[str], suffix: str, rule: Json) -> None:
+    def add_route(site: VirtualHost, listeners: list[str], suffix: str, rule: Json) -> None:
         parents = [{"name": _GATEWAY, "namespace": decisions.namespace, "sectionName": name} for name in listeners]
         matches = [{"path": {"type": "PathPrefix", "value": site.path}}]
         spec = {"parentRefs": parents, "hostnames": [site.host], "rules": [{"matches": matches, **rule}]}
@@ -181,18 +187,18 @@ def _http_routes(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions
         result.append({"apiVersion": _GATEWAY_API, "kind": "HTTPRoute", "metadata": head, "spec": spec})
 
     for site in sites:
-        listeners = [_listener(site.host, decisions)] if site.has_tls else []
-        if _redirects(site, decisions):
+        listeners = [_name_listener(site.host, decisions)] if site.has_tls else []
+        if _has_redirect(site, decisions):
             redirect = {"type": "RequestRedirect", "requestRedirect": {"scheme": "https", "statusCode": 301}}
-            add(site, ["http"], "-redirect", {"filters": [redirect]})
+            add_route(site, ["http"], "-redirect", {"filters": [redirect]})
         else:
             listeners.insert(0, "http")
-        add(site, listeners, "", {"backendRefs": [{"name": app.name, "port": number_of(app, site.front.port)}]})
+        add_route(site, listeners, "", {"backendRefs": [{"name": app.name, "port": number_of(app, site.front.port)}]})
     return result
 
 
-def _listener(host: str, decisions: Decisions) -> str:
-    """A host with a certificate of its own has a listener of its own."""
+def _name_listener(host: str, decisions: Decisions) -> str:
+    """Return the name of the Gateway's HTTPS listener for a host. One with its own certificate has its own."""
     if isinstance(decisions.tls, dict) and host in decisions.tls:
         return f"https-{list(decisions.tls).index(host) + 1}"
     return "https"

@@ -1,4 +1,4 @@
-"""The Kustomize base of an export, and the team's patches inside it.
+"""Build the Kustomize base of an export, and the first file for the operator's patches.
 
 The patches are a Component: Kustomize refuses an overlay that lies inside its base. So `kubectl apply -k` of the
 export's own directory includes them, and so does every overlay that uses it as a base.
@@ -34,14 +34,14 @@ patches: []
 
 
 def base(resources: Sequence[str]) -> dict[str, str]:
-    """Return the kustomization of these files, by its name."""
+    """Return the name and text of the kustomization that lists these files."""
     content = {"apiVersion": "kustomize.config.k8s.io/v1beta1", "kind": "Kustomization", "resources": list(resources)}
     comment = f"Each app follows its dependencies. Put your own changes into {PATCHES}/."
     return {FILE: documents({**content, "components": [PATCHES]}, comment=comment)}
 
 
 def first_patches(directory: Path) -> dict[str, str]:
-    """Return the file with which the team's patches begin; nothing if the export in `directory` has it.
+    """Return the name and text of the template for `patches/`, or {} if `directory` has a kustomization there.
 
     Raises ParameterError if something else has its place, with which Kustomize would fail.
     """

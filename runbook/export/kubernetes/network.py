@@ -1,4 +1,6 @@
-"""Lead the ways to an app to Services, and write these. Source: kubernetes/api (`core/v1`, `discovery/v1`).
+"""Build the Services of an app, and map each *way* (an old host and port, see `reach.py`) to one of them.
+
+Source: kubernetes/api (`core/v1`, `discovery/v1`).
 
 | Service | has |
 | --- | --- |
@@ -42,25 +44,25 @@ def metadata(app: PlannedApp) -> Json:
 
 
 def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json]:
-    """Return the Services of an app. `taken` has the names of all Services in its namespace."""
-    _lead(app, taken)
+    """Return the Services of an app, and store its new addresses in `app.reach`. Their names are added to `taken`."""
+    _assign_destinations(app, taken)
     _report_pod_network(app)
     if _API_SERVER in app.reach.destinations and app.namespace in (None, "default"):
         reason = f"in the namespace default, the Service {_API_SERVER} would replace that of the API server"
         app.workload.id.at.approximated(reason, "decide another `namespace`", ADDRESS)
-    published = _published(app, decisions)
+    published = _select_published_ports(app, decisions)
     if not app.is_written:
         app.reach.keep_only(list(app.reach.stable.numbers) if app.reach.stable else [])
     main, result = app.reach.destinations.get(app.name), []
     public = {key: port for key, port in published.items() if main and key in main.ports}
     for destination in app.reach.destinations.values():
         is_public = destination is main and public.keys() == destination.ports.keys() and bool(public)
-        result += _service(app, destination, app.decided.service_type if is_public else None)
+        result += _build_service(app, destination, app.decided.service_type if is_public else None)
     if main and public:
         name = main.name
         if public.keys() != main.ports.keys():
             name = unused(f"{app.name}-public", taken)
-            result += _service(app, NewDestination(name, ports=public), app.decided.service_type)
+            result += _build_service(app, NewDestination(name, ports=public), app.decided.service_type)
         for number in dict.fromkeys(number for number, _ in public):
             new = f"port {number} of the {app.decided.service_type} Service {name}"
             app.reach.further.append(AddressChange("published port", f"port {number}", new, "clients outside"))
@@ -72,8 +74,11 @@ def number_of(app: PlannedApp, port: AppPort) -> int:
     return app.balancing.number_of(port) or port.number
 
 
-def _lead(app: PlannedApp, taken: set[str]) -> None:
-    """Give every way the successor with the same number, if there can be one."""
+def _assign_destinations(app: PlannedApp, taken: set[str]) -> None:
+    """Add the app's Services to `app.reach`, and point each way to one, at the same port number if possible.
+
+    New names are added to `taken`. A port that cannot be kept gets a remark.
+    """
     main = NewDestination(app.name, app.namespace, is_direct=not app.workload.offered_ports)
     for port in app.workload.offered_ports:
         if not main.offer(number_of(app, port), port):
@@ -82,7 +87,7 @@ def _lead(app: PlannedApp, taken: set[str]) -> None:
     if app.reach.ways:
         app.reach.destinations[app.name] = main
     for way in app.reach.by(Via.SERVICE_PORT, Via.HOST_PORT, Via.TASK_NAME):
-        _lead_to_main(app, way, main)
+        _assign_main_service(app, way, main)
     if _needs_headless(app):
         tasks = main if main.is_direct else NewDestination(unused(f"{app.name}-tasks", taken), app.namespace, True)
         app.reach.destinations[tasks.name] = tasks
@@ -93,10 +98,14 @@ def _lead(app: PlannedApp, taken: set[str]) -> None:
             reason = "the name of the app led to all its ports; its Service has only the declared ones"
             way.at.approximated(reason, "check that it listens on no other", ADDRESS)
     for way in app.reach.by(Via.VIRTUAL_ADDRESS):
-        _lead_virtual_address(app, way, taken)
+        _assign_virtual_address(app, way, taken)
 
 
-def _lead_to_main(app: PlannedApp, way: Way, main: NewDestination) -> None:
+def _assign_main_service(app: PlannedApp, way: Way, main: NewDestination) -> None:
+    """Point a way to the app's main Service, at its old number if that is free.
+
+    Add a remark if a fixed port changes.
+    """
     if way.port is None or (way.number and way.lead_to(main, way.number)):
         return
     way.lead_to(main, number_of(app, way.port))
@@ -106,7 +115,7 @@ def _lead_to_main(app: PlannedApp, way: Way, main: NewDestination) -> None:
 
 
 def _needs_headless(app: PlannedApp) -> bool:
-    """A headless Service lists the pods as Mesos-DNS listed the tasks, but it cannot change the number of a port."""
+    """Return whether the app gets a headless Service, which lists pods like Mesos-DNS but cannot remap ports."""
     ways, stable = app.reach.by(Via.TASK_NAME), app.reach.stable
     if any(way.port and way.number not in (0, way.port.number) for way in ways):
         return False
@@ -119,7 +128,8 @@ def _needs_headless(app: PlannedApp) -> bool:
     return has_peers and any(way.number for way in ways)
 
 
-def _lead_virtual_address(app: PlannedApp, way: Way, taken: set[str]) -> None:
+def _assign_virtual_address(app: PlannedApp, way: Way, taken: set[str]) -> None:
+    """Point a virtual address to a Service of its name, and add that to `app.reach` and `taken`. Refuse a conflict."""
     name = dns_label(way.virtual.name) if way.virtual and way.virtual.name else app.name
     if name in app.all_names:
         name = app.name
@@ -134,8 +144,8 @@ def _lead_virtual_address(app: PlannedApp, way: Way, taken: set[str]) -> None:
     known[name] = destination
 
 
-def _published(app: PlannedApp, decisions: Decisions) -> _Ports:
-    """Return the ports that `service_type` opens. Remark on each outside client that gains or loses a port.
+def _select_published_ports(app: PlannedApp, decisions: Decisions) -> _Ports:
+    """Return the ports that `service_type` exposes. Add a remark wherever outside clients gain or lose a port.
 
     HAProxy passed on only TCP. The remarks of an app that stays ask for nothing, so it opens only what was public.
     """
@@ -171,6 +181,7 @@ def _is_restricted(app: PlannedApp, way: Way) -> bool:
 
 
 def _report_lost_service_port(app: PlannedApp, way: Way, published: list[AppPort]) -> None:
+    """Add a remark if the load balancer offered this service port, and no Service exposes it."""
     if way.port is None or way.front is None or way.port in published:
         return
     if way.front.redirect is not None or (way.front.routes and not way.number):
@@ -184,6 +195,7 @@ def _report_lost_service_port(app: PlannedApp, way: Way, published: list[AppPort
 
 
 def _report_pod_network(app: PlannedApp) -> None:
+    """Add remarks on a container that had no network, and on ports that all instances need on their nodes."""
     workload = app.workload
     if workload.is_isolated:
         reason = "the container had no network, and a pod has one"
@@ -194,8 +206,8 @@ def _report_pod_network(app: PlannedApp) -> None:
             port.at.approximated(reason, "provide more nodes than instances, or remove `host_network`", ADDRESS)
 
 
-def _service(app: PlannedApp, destination: NewDestination, kind: str | None) -> list[Json]:
-    """Return a Service; for an app of which `stays` is decided, also its addresses on Marathon."""
+def _build_service(app: PlannedApp, destination: NewDestination, kind: str | None) -> list[Json]:
+    """Return a Service. If `stays` is decided, also return the EndpointSlice with the app's addresses on Marathon."""
     names: set[str] = set()
     named = [
         (unused(dns_label(port.name or f"{protocol}-{number}"), names), number, protocol.upper(), port)

@@ -1,4 +1,4 @@
-"""Rules with which CoreDNS answers the old names of apps with their Services."""
+"""Build the CoreDNS rules that resolve the old names of apps to their Services."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _HEAD = """\
 
 
 def write(plan: ExportPlan) -> dict[str, str]:
-    """Return the file of rules if `old_names` is decided, and note the names that it keeps."""
+    """Return the name and text of the rules file, or {} without `old_names`. Store the names in `reach.kept_names`."""
     if not plan.decisions.old_names:
         return {}
     book, domain, lines = AddressBook(plan), plan.decisions.cluster_domain or "cluster.local", []

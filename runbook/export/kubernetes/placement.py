@@ -1,4 +1,7 @@
-"""Where pods run. Sources: Marathon's `Constraints.scala` and `ResourceMatcher.scala`."""
+"""Translate Marathon's constraints, and the location of an app's data, into the affinities of a pod.
+
+Sources: Marathon's `Constraints.scala` and `ResourceMatcher.scala`.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ def holds_port(pod: Json) -> bool:
 
 
 def named_nodes(pod: Json) -> set[str]:
-    """Return the nodes to which a pod is bound by their names; none if it is not."""
+    """Return the node names to which a pod's affinity restricts it; an empty set if there is no such restriction."""
     affinity = (pod["affinity"] or {}).get("nodeAffinity")
     terms = affinity[_REQUIRED]["nodeSelectorTerms"][0]["matchExpressions"] if affinity else []
     lists = [set(term["values"]) for term in terms if (term["key"], term["operator"]) == (_HOSTNAME, "In")]
@@ -43,14 +46,14 @@ def named_nodes(pod: Json) -> set[str]:
 
 
 def data_nodes(app: PlannedApp, decisions: Decisions) -> list[str]:
-    """Return the nodes that get the data which an app had in paths of its hosts."""
+    """Return the nodes that receive the app's host data: those of `run_on`, or the successors of its slaves."""
     if app.decided.run_on is not None:
         return sorted(set(app.decided.run_on))
     return sorted({decisions.nodes.get(host, host) for host in app.data_hosts})
 
 
 def report_too_few_nodes(app: PlannedApp, pod: Json) -> None:
-    """Remark on an app whose pods each need a node of their own, if `run_on` names fewer."""
+    """Add a remark if each pod needs its own node, and `run_on` names fewer nodes than instances."""
     nodes, instances = set(app.decided.run_on or ()), app.workload.instances
     apart = (pod["affinity"] or {}).get("podAntiAffinity", {}).get(_REQUIRED, ())
     is_alone = holds_port(pod) or any(term["topologyKey"] == _HOSTNAME for term in apart)
@@ -60,7 +63,7 @@ def report_too_few_nodes(app: PlannedApp, pod: Json) -> None:
 
 
 def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
-    """Return the affinities and spread constraints of a pod."""
+    """Return the affinities and spread constraints of a pod, and record each constraint's conversion in the ledger."""
     # Marathon counts only tasks of the current version. A StatefulSet ends the old pod first, and has no such label.
     version = None if is_stateful else ["pod-template-hash"]
     nodes: list[Json] = []
@@ -70,7 +73,7 @@ def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
         if app.decided.run_on is not None and _chooses_nodes(rule):
             rule.at.mapped("replaced by decision")
             continue
-        if not (key := _label(rule, plan.decisions)):
+        if not (key := _choose_node_label(rule, plan.decisions)):
             continue
         term = {"labelSelector": {"matchLabels": selector(app)}, "matchLabelKeys": version, "topologyKey": key}
         if rule.attribute != "hostname" and rule.operator in ("UNIQUE", "GROUP_BY", "MAX_PER"):
@@ -82,17 +85,17 @@ def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
             pods.setdefault("podAffinity", []).append(term)
             rule.at.mapped("podAffinity")
         elif rule.operator == "GROUP_BY":
-            spread[key] = {**_spread(rule, is_stateful), **term}
+            spread[key] = {**_translate_group_by(rule, is_stateful), **term}
         elif rule.operator == "MAX_PER":
             rule.at.refused(
                 "Kubernetes has no upper limit for each node or zone", "spread the pods with GROUP_BY", NO_EQUIVALENT
             )
-        elif values := _node_values(rule, plan):
+        elif values := _translate_constraint_values(rule, plan):
             nodes.append({"key": key, "operator": "NotIn" if rule.operator == "UNLIKE" else "In", "values": values})
     if app.decided.run_on is None:
-        bound = _bound_by_data(app, plan.decisions)
+        bound = _pin_to_data_nodes(app, plan.decisions)
     else:
-        bound = _bound_by_decision(app, plan.decisions)
+        bound = _pin_to_decided_nodes(app, plan.decisions)
     pinned = {"key": _HOSTNAME, "operator": "In", "values": bound}
     if bound and pinned not in nodes:
         nodes.append(pinned)
@@ -108,8 +111,8 @@ def _chooses_nodes(rule: PlacementRule) -> bool:
     return rule.operator in ("LIKE", "UNLIKE", "IS") or (rule.operator == "CLUSTER" and bool(rule.value))
 
 
-def _label(rule: PlacementRule, decisions: Decisions) -> str:
-    """Return the label of nodes that stands for the attribute of a rule; an empty text if the rule is refused."""
+def _choose_node_label(rule: PlacementRule, decisions: Decisions) -> str:
+    """Return the node label for a constraint's attribute, or "" if it has none. Add a remark unless it is decided."""
     if rule.attribute == "hostname":
         return _HOSTNAME
     if rule.attribute in decisions.node_labels:
@@ -122,8 +125,11 @@ def _label(rule: PlacementRule, decisions: Decisions) -> str:
     return key
 
 
-def _spread(rule: PlacementRule, is_stateful: bool) -> Json:
-    """Return the limits for GROUP_BY. Marathon waits for a group without tasks only to reach the given number."""
+def _translate_group_by(rule: PlacementRule, is_stateful: bool) -> Json:
+    """Return the spread constraint's limits for GROUP_BY, and record the conversion in the ledger.
+
+    Marathon waits for a group without tasks only to reach the given number.
+    """
     domains = int(rule.value) if re.fullmatch("[0-9]{1,6}", rule.value) else 0
     is_strict = domains > 1 or is_stateful  # a pod with a local volume never moves again
     rule.at.mapped("topologySpreadConstraints")
@@ -138,8 +144,11 @@ def _spread(rule: PlacementRule, is_stateful: bool) -> Json:
     }
 
 
-def _node_values(rule: PlacementRule, plan: ExportPlan) -> list[str]:
-    """Return the values of the label that a rule names; none if it is refused."""
+def _translate_constraint_values(rule: PlacementRule, plan: ExportPlan) -> list[str]:
+    """Return the node label values that match a Marathon constraint, and record the conversion in the ledger.
+
+    Return [] if no valid list exists.
+    """
     values = rule.listed
     if not values:
         known = {slave[rule.attribute] for slave in plan.content.slaves if rule.attribute in slave}
@@ -161,8 +170,11 @@ def _node_values(rule: PlacementRule, plan: ExportPlan) -> list[str]:
     return values
 
 
-def _bound_by_data(app: PlannedApp, decisions: Decisions) -> list[str]:
-    """Return the nodes with the data that a pod needs; none if it needs none, or if they are unknown."""
+def _pin_to_data_nodes(app: PlannedApp, decisions: Decisions) -> list[str]:
+    """Return the nodes with the host data that a pod needs, and add a remark.
+
+    Return [] if there are none, or they are unknown.
+    """
     needed = [volume for volume in data_volumes(app) if volume.is_on_host and volume.is_needed]
     if not needed:
         return []
@@ -179,8 +191,8 @@ def _bound_by_data(app: PlannedApp, decisions: Decisions) -> list[str]:
     return nodes
 
 
-def _bound_by_decision(app: PlannedApp, decisions: Decisions) -> list[str]:
-    """Return the nodes of `run_on`, and remark on data that a pod would leave behind when it changes its node."""
+def _pin_to_decided_nodes(app: PlannedApp, decisions: Decisions) -> list[str]:
+    """Return the nodes of `run_on`. Add a remark on each volume that a pod could leave behind on another node."""
     nodes = data_nodes(app, decisions)
     has_spare = len(nodes) > max(1, app.workload.instances.value)
     for volume in data_volumes(app):

@@ -1,4 +1,4 @@
-"""The pod of a workload: containers, probes and volumes. Source: kubernetes/api, `core/v1/types.go`."""
+"""Build the pod of a workload: containers, probes and volumes. Source: kubernetes/api, `core/v1/types.go`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _STARTUP_PERIOD = 10
 
 
 def escaped(text: str) -> str:
-    """Keep Kubernetes from expanding `$(NAME)` and from reducing `$$` to `$`. It leaves any other `$` alone."""
+    """Return the text escaped, so that Kubernetes neither expands `$(NAME)` nor reduces `$$` to `$`."""
     return re.sub(r"\$(?=[$(]|\Z)", "$$", text)
 
 
@@ -46,17 +46,19 @@ class PodBuilder:
     _ports: set[tuple[str, int, str]] = field(default_factory=set)
 
     def spec(self) -> Json:
-        """Return the specification, without the placement."""
+        """Return the pod's specification without its placement. Fill `claims`, and record each field in the ledger."""
         workload, pull_secret = self.app.workload, self.decisions.pull_secret
         if self.app.on_host_network:
             self._pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
         containers, fetchers, names = [], [], set[str]()
         for container, image in zip(workload.containers, self.app.images, strict=True):
             name = unused(dns_label(container.name or self.app.name), names)
-            sandbox = self._volume("sandbox", f"sandbox-{name}" if container.name else "sandbox", {"emptyDir": {}})
-            containers.append({"name": name, "image": image, **self._container(container, sandbox)})
+            sandbox = self._add_volume("sandbox", f"sandbox-{name}" if container.name else "sandbox", {"emptyDir": {}})
+            containers.append({"name": name, "image": image, **self._build_container(container, sandbox)})
             if container.downloads:
-                fetchers.append({"name": unused(f"{name}-fetch", names), **self._fetcher(container, sandbox)})
+                fetchers.append(
+                    {"name": unused(f"{name}-fetch", names), **self._build_fetch_container(container, sandbox)}
+                )
         return {
             "enableServiceLinks": False,  # a Service `db` would set DB_PORT to a URL
             "automountServiceAccountToken": False,
@@ -68,30 +70,32 @@ class PodBuilder:
             "volumes": self._volumes,
         }
 
-    def _container(self, container: Executable, sandbox: str) -> Json:
+    def _build_container(self, container: Executable, sandbox: str) -> Json:
+        """Return a container without its name and image. Add its volumes to the pod, and record it in the ledger."""
         entrypoint, arguments, secrets = shell_secrets.command_line(container)
         secrets += shell_secrets.secrets_in(*entrypoint, *arguments, *(check.command for check in container.health))
         result: Json = {
             "imagePullPolicy": "Always" if container.always_pull.into("imagePullPolicy") else "IfNotPresent",
-            "command": [_expanded(word) for word in entrypoint] or None,
-            "args": [_expanded(word) for word in arguments] or None,
+            "command": [_render_argument(word) for word in entrypoint] or None,
+            "args": [_render_argument(word) for word in arguments] or None,
             "workingDir": container.working_directory or None,
             "tty": container.tty.into("tty") or None,
-            "ports": self._container_ports(container) or None,
-            "env": self._environment(container, secrets),
-            "resources": _resources(container),
-            **_probes(container),
-            "volumeMounts": self._mounts(container, sandbox),
+            "ports": self._claim_container_ports(container) or None,
+            "env": self._build_env_entries(container, secrets),
+            "resources": _build_resources(container),
+            **_build_probes(container),
+            "volumeMounts": self._build_volume_mounts(container, sandbox),
         }
-        security = _user(users.user_of(container, self.app.decided))
+        security = _build_run_as(users.user_of(container, self.app.decided))
         if container.privileged and container.privileged.into("securityContext.privileged"):
             security["privileged"] = True
         for option in container.options:
             if option.value[0] not in users.OPTIONS:
-                self._option(*option.value, option.at, result, security)
+                self._apply_docker_option(*option.value, option.at, result, security)
         return {**result, "securityContext": security or None}
 
-    def _container_ports(self, container: Executable) -> list[Json]:
+    def _claim_container_ports(self, container: Executable) -> list[Json]:
+        """Return the container's `ports` entries, and add them to `_ports`. Refuse a host port that is taken."""
         entries = []
         for port in container.ports:
             for protocol in port.protocols:
@@ -105,7 +109,11 @@ class PodBuilder:
                     port.at.refused("another port of the app has the same number", "use the Service", ADDRESS)
         return entries
 
-    def _environment(self, container: Executable, inside: Iterable[SecretKey]) -> list[Json]:
+    def _build_env_entries(self, container: Executable, inside: Iterable[SecretKey]) -> list[Json]:
+        """Return the container's `env` list, followed by the secrets in `inside`.
+
+        Record each variable in the ledger, and omit names that Kubernetes may reject.
+        """
         entries = []
         for name, variable in container.environment.items():
             if not _VARIABLE.fullmatch(name) or name == "." or name.startswith(".."):
@@ -117,17 +125,18 @@ class PodBuilder:
             if variable.at is not None:
                 variable.at.mapped("env")
             if isinstance(value := variable.value, SecretKey):
-                entries.append(self._secret(name, value))
+                entries.append(self._build_secret_reference(name, value))
             elif isinstance(value, OfInstance):
                 entries.append({"name": name, "valueFrom": {"fieldRef": {"fieldPath": _FIELDS[value]}}})
             else:
                 entries.append({"name": name, "value": escaped(value)})
-        return [*entries, *(self._secret(secret.key, secret) for secret in inside)]
+        return [*entries, *(self._build_secret_reference(secret.key, secret) for secret in inside)]
 
-    def _secret(self, name: str, secret: SecretKey) -> Json:
+    def _build_secret_reference(self, name: str, secret: SecretKey) -> Json:
         return {"name": name, "valueFrom": {"secretKeyRef": {"name": self.app.name, "key": secret.key}}}
 
-    def _fetcher(self, container: Executable, sandbox: str) -> Json:
+    def _build_fetch_container(self, container: Executable, sandbox: str) -> Json:
+        """Return the init container that downloads a container's URIs, and mark them as mapped in the ledger."""
         for download in container.downloads:
             download.at.mapped("an init container that fills the sandbox")
         secrets = [download.uri for download in container.downloads if isinstance(download.uri, SecretKey)]
@@ -135,11 +144,12 @@ class PodBuilder:
         return {
             "image": self.decisions.fetch_image,
             "command": ["/bin/sh", "-c", escaped(script)],
-            "env": [self._secret(secret.key, secret) for secret in secrets] or None,
+            "env": [self._build_secret_reference(secret.key, secret) for secret in secrets] or None,
             "volumeMounts": [{"name": sandbox, "mountPath": SANDBOX}],
         }
 
-    def _mounts(self, container: Executable, sandbox: str) -> list[Json]:
+    def _build_volume_mounts(self, container: Executable, sandbox: str) -> list[Json]:
+        """Return the container's `volumeMounts`. Add their volumes to the pod, and record each in the ledger."""
         entries: list[Json] = [{"name": sandbox, "mountPath": SANDBOX}]
         paths = {SANDBOX}
         for mount in container.mounts:
@@ -148,25 +158,25 @@ class PodBuilder:
                 continue
             paths.add(mount.path)
             part = mount.source if mount.kind in ("sandbox", "secret") and mount.source != "." else None
-            name = sandbox if mount.kind == "sandbox" else self._storage(mount)
+            name = sandbox if mount.kind == "sandbox" else self._add_storage(mount)
             entries.append(
                 {"name": name, "mountPath": mount.path, "subPath": part, "readOnly": mount.read_only or None}
             )
             mount.at.mapped("volumeMounts")
         return entries
 
-    def _storage(self, mount: MountedVolume) -> str:
+    def _add_storage(self, mount: MountedVolume) -> str:
         """Add the volume or claim of a mount, and return its name."""
         if mount.kind == "secret":
             items = [{"key": mount.source, "path": mount.source}]
-            return self._volume("secret", mount.source, {"secret": {"secretName": self.app.name, "items": items}})
+            return self._add_volume("secret", mount.source, {"secret": {"secretName": self.app.name, "items": items}})
         if mount.kind in ("scratch", "disposable"):
-            return self._volume(mount.kind, mount.source, {"emptyDir": {}})
+            return self._add_volume(mount.kind, mount.source, {"emptyDir": {}})
         if mount.kind == "host":
             if mount.source.endswith("docker.sock"):
                 mount.at.approximated("nodes seldom run Docker", "use the API of Kubernetes instead", OLD_CLUSTER)
             kind = "Socket" if mount.source.endswith(".sock") else None  # a missing one would become a directory
-            return self._volume("host", mount.source, {"hostPath": {"path": mount.source, "type": kind}})
+            return self._add_volume("host", mount.source, {"hostPath": {"path": mount.source, "type": kind}})
         if not mount.mebibytes:
             mount.at.approximated("the size is unknown; the claim is for 1 GiB", "set its size", DATA)
         request = {"requests": {"storage": f"{mount.mebibytes or 1024}Mi"}}
@@ -175,9 +185,10 @@ class PodBuilder:
             "storageClassName": self.decisions.storage_class,
             "resources": request,
         }
-        return self._volume("claim", mount.source, spec)
+        return self._add_volume("claim", mount.source, spec)
 
-    def _volume(self, kind: str, source: str, spec: Json) -> str:
+    def _add_volume(self, kind: str, source: str, spec: Json) -> str:
+        """Add a volume to the pod, or a claim to `claims`, unless this storage has one already. Return its name."""
         if (kind, source) not in self._volume_names:
             name = self._volume_names[kind, source] = unused(dns_label(source), self._names)
             if kind == "claim":
@@ -186,14 +197,14 @@ class PodBuilder:
                 self._volumes.append({"name": name, **spec})
         return self._volume_names[kind, source]
 
-    def _option(self, key: str, value: str, at: Cursor, container: Json, security: Json) -> None:
-        """Apply an option of `docker run`."""
+    def _apply_docker_option(self, key: str, value: str, at: Cursor, container: Json, security: Json) -> None:
+        """Add an option of `docker run` to the pod, `container` or `security`, and record it in the ledger."""
         name, _, address = value.partition(":")
         if key in ("pid", "ipc") and value == "host":
             self._pod[f"host{key.upper()}"] = True
         elif key in ("hostname", "h") and value == dns_label(value):
             self._pod["hostname"] = value
-        elif key == "add-host" and _is_alias(name, address):
+        elif key == "add-host" and _is_host_alias(name, address):
             self._pod.setdefault("hostAliases", []).append({"ip": address, "hostnames": [name]})
         elif key in ("workdir", "w") and value:
             container["workingDir"] = value
@@ -207,7 +218,7 @@ class PodBuilder:
         at.mapped("a setting of the pod or container")
 
 
-def _is_alias(name: str, address: str) -> bool:
+def _is_host_alias(name: str, address: str) -> bool:
     octets = address.split(".")
     is_address = len(octets) == 4 and all(
         re.fullmatch("0|[1-9][0-9]{0,2}", part) and int(part) < 256 for part in octets
@@ -215,12 +226,13 @@ def _is_alias(name: str, address: str) -> bool:
     return is_address and all(part == dns_label(part) for part in name.split("."))
 
 
-def _expanded(text: Pieces) -> str:
-    """Return an argument in which Kubernetes puts the secrets back."""
+def _render_argument(text: Pieces) -> str:
+    """Return an argument with `$(KEY)` for each secret, which Kubernetes expands. All other text is escaped."""
     return "".join(f"$({piece.key})" if isinstance(piece, SecretKey) else escaped(piece) for piece in text)
 
 
-def _user(user: Sourced[str]) -> Json:
+def _build_run_as(user: Sourced[str]) -> Json:
+    """Return `runAsUser` and `runAsGroup`. For a user that is no number, return {}, and refuse it in the ledger."""
     numbers = users.numbers(user.value)
     if user.value and not numbers:
         reason = "Kubernetes needs the number of a user; the app runs as the user of the image, which may be root"
@@ -228,28 +240,43 @@ def _user(user: Sourced[str]) -> Json:
     return dict(zip(("runAsUser", "runAsGroup"), numbers, strict=False))
 
 
-def _resources(container: Executable) -> Json:
-    """`cpus` is a share and `mem` a limit. `disk` is a limit only if the slave enforces quotas, which is not usual."""
+def _build_resources(container: Executable) -> Json:
+    """Return the requests and limits of a container, and record them in the ledger.
+
+    Marathon's `cpus` is a share, and `mem` a limit. `disk` is a limit only if the slave enforces quotas, which is
+    unusual.
+    """
     cpus, mem = container.cpus.into("resources.requests.cpu"), container.mem.into("resources: request and limit")
     disk, gpus = container.disk.into("resources.requests.ephemeral-storage"), container.gpus.into("resources.limits")
     most: dict[str, float | None] = {"cpus": None, "mem": memory_limit(container)}
     for name, limit in container.limits.items():
         most[name] = limit.into("resources.limits") and max(limit.value or 0, cpus if name == "cpus" else mem)
-    requests = {"cpu": _millis(cpus), "memory": _mebibytes(mem), "ephemeral-storage": _mebibytes(disk)}
-    limits = {"cpu": _millis(most["cpus"]), "memory": _mebibytes(most["mem"]), "nvidia.com/gpu": gpus or None}
+    requests = {
+        "cpu": _format_millicores(cpus),
+        "memory": _format_mebibytes(mem),
+        "ephemeral-storage": _format_mebibytes(disk),
+    }
+    limits = {
+        "cpu": _format_millicores(most["cpus"]),
+        "memory": _format_mebibytes(most["mem"]),
+        "nvidia.com/gpu": gpus or None,
+    }
     return {"requests": requests, "limits": limits}
 
 
-def _millis(cpus: float | None) -> str | None:
+def _format_millicores(cpus: float | None) -> str | None:
     return f"{max(1, round(cpus * 1000))}m" if cpus else None
 
 
-def _mebibytes(size: float | None) -> str | None:
+def _format_mebibytes(size: float | None) -> str | None:
     return f"{math.ceil(size)}Mi" if size else None
 
 
-def _probes(container: Executable) -> Json:
-    """Write out every time: the defaults of Kubernetes are far shorter than Marathon's."""
+def _build_probes(container: Executable) -> Json:
+    """Return a container's startup, liveness and readiness probes, and record the checks in the ledger.
+
+    All timings are explicit, because the defaults of Kubernetes are far shorter than Marathon's.
+    """
     probes: Json = {}
     for extra in (*container.health[1:], *container.readiness[1:]):
         extra.at.refused("a container has only one probe of each kind", "combine the checks in one", CHECK)
@@ -258,24 +285,27 @@ def _probes(container: Executable) -> Json:
         if check.failures:  # Kubernetes would turn a threshold of 0, "never", into 3
             period = min(check.interval, _STARTUP_PERIOD)
             attempts = math.ceil((check.grace + check.failures * check.interval) / period)
-            probes["startupProbe"] = _probe(check, period, min(attempts, _NEVER))
-            probes["livenessProbe"] = _probe(check, check.interval, check.failures)
+            probes["startupProbe"] = _build_probe(check, period, min(attempts, _NEVER))
+            probes["livenessProbe"] = _build_probe(check, check.interval, check.failures)
         elif not container.readiness:
             reason = f"after {_USUAL_FAILURES} failures the pod leaves its Service; Mesos-DNS kept an unhealthy task"
             check.at.approximated(reason, "check that no client needs an unhealthy instance", UNHEALTHY)
         # Clients reached a task until Marathon ended it, so one slow answer must not take a pod out of its Service.
-        probes["readinessProbe"] = _probe(check, check.interval, check.failures or _USUAL_FAILURES)
+        probes["readinessProbe"] = _build_probe(check, check.interval, check.failures or _USUAL_FAILURES)
     for check in container.readiness[:1]:
         is_usual = check.at["httpStatusCodesForReady"].value in (None, [], [200])
         reason = "the pod is ready at the first status from 200 to 399"
         check.at.approximated(reason, "check that the app can serve by then", DETAIL if is_usual else UNHEALTHY)
         if container.health and not container.health[0].failures:
             container.health[0].at.refused("the readiness check takes its place", "combine the checks in one", CHECK)
-        probes["readinessProbe"] = _probe(check, check.interval, _NEVER)  # Marathon stops asking at the first success
+        probes["readinessProbe"] = _build_probe(
+            check, check.interval, _NEVER
+        )  # Marathon stops asking at the first success
     return probes
 
 
-def _probe(check: HealthProbe, period: int, failures: int) -> Json:
+def _build_probe(check: HealthProbe, period: int, failures: int) -> Json:
+    """Return the probe for a check, with this period in seconds and this failure threshold."""
     action: Json = {"tcpSocket": {"port": check.port}}
     if check.kind == "command":
         action = {"exec": {"command": ["/bin/sh", "-c", escaped(shell_secrets.script(check.command, check.at))]}}

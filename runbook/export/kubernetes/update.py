@@ -1,4 +1,4 @@
-"""How a Deployment replaces its pods. Source: Marathon's `TaskReplaceActor.scala`."""
+"""Translate Marathon's upgrade strategy into that of a Deployment. Source: Marathon's `TaskReplaceActor.scala`."""
 
 from __future__ import annotations
 
@@ -22,12 +22,15 @@ STUCK = Cause("stuck-update", "An update waits forever for a free port", Harm.OU
 
 
 def strategy(app: PlannedApp, pod: Json) -> Json:
-    """Return the strategy of a Deployment, in whole numbers: Kubernetes rounds percentages in the other direction."""
+    """Return a Deployment's update strategy, and add remarks on its risks to the ledger.
+
+    It has whole numbers, because Kubernetes rounds percentages in the other direction.
+    """
     count = app.workload.instances.value or 1
     if app.decided.update:
-        unavailable, surge = _decided(app, pod, count)
+        unavailable, surge = _apply_update_decision(app, pod, count)
     else:
-        unavailable, surge = _translated(app, pod, count)
+        unavailable, surge = _translate_upgrade_strategy(app, pod, count)
     if unavailable == count and not surge:
         return {"type": "Recreate"}  # a rolling update would start a pod while the old one still ends
     _report_second_writer(app, pod)
@@ -36,7 +39,7 @@ def strategy(app: PlannedApp, pod: Json) -> Json:
 
 
 def report_stateful(app: PlannedApp) -> None:
-    """Note how a StatefulSet replaces its pods. Raises ParameterError if `update` is decided."""
+    """Add a remark that a StatefulSet replaces one pod at a time. Raises ParameterError if `update` is decided."""
     if app.decided.update:
         message = "has no effect: the app becomes a StatefulSet, which always stops one instance and then starts it"
         raise ParameterError.of(Path(FILE), f"apps.{app.item.id}.update", message, "remove it")
@@ -45,8 +48,8 @@ def report_stateful(app: PlannedApp) -> None:
         upgrade.at.approximated("a StatefulSet replaces one instance at a time", "expect slower upgrades", DETAIL)
 
 
-def _decided(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
-    """Return how many pods may be missing, and how many may be added."""
+def _apply_update_decision(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
+    """Return maxUnavailable and maxSurge for the decision `update`. Add a remark if the update could hang."""
     at = app.workload.upgrade.at
     at.mapped("replaced by decision")
     if app.decided.update == "recreate":
@@ -59,8 +62,11 @@ def _decided(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
     return 0, 1
 
 
-def _translated(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
-    """Return the same numbers from Marathon's shares."""
+def _translate_upgrade_strategy(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
+    """Return maxUnavailable and maxSurge for Marathon's strategy.
+
+    Stop one pod first, with a remark, if ports require it.
+    """
     healthy, over = app.workload.upgrade.into("strategy")
     unavailable, surge = count - math.ceil(count * healthy), math.floor(count * over)
     if not unavailable and _may_block_successor(app, pod):
@@ -72,7 +78,10 @@ def _translated(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
 
 
 def _report_second_writer(app: PlannedApp, pod: Json) -> None:
-    """Without data to keep, a directory counts only if a fixed port had kept a second task off its slave."""
+    """Add a remark if the old and the new pod could write to the same directory during an update.
+
+    A directory without data to keep counts only if a fixed port had kept a second task off its slave.
+    """
     had_port = any(port.on_host for port in app.workload.ports)
     written = [volume for volume in data_volumes(app) if volume.is_written and (volume.is_needed or had_port)]
     if written and not holds_port(pod):

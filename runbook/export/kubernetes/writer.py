@@ -33,7 +33,7 @@ _RESERVED = (".kubernetes.io", ".k8s.io")  # config.kubernetes.io/local-config w
 
 
 def write(plan: ExportPlan) -> dict[str, str]:
-    """Return the text of each file, and note in the ledgers what became of each part."""
+    """Return the text of each Kubernetes file by its name, and record the conversion of each field in the ledgers."""
     services: dict[str | None, set[str]] = {}
     for app in plan.apps:
         services.setdefault(app.namespace, set()).add(app.name)
@@ -42,7 +42,7 @@ def write(plan: ExportPlan) -> dict[str, str]:
     for app in plan.apps:
         differences.report_restart(app.workload, keeps_container=False)
         taken = services[app.namespace] if app.is_written or app.stays else set()
-        controller = _controller(app, plan, taken)
+        controller = _build_controller(app, plan, taken)
         network = kubernetes_network.objects(app, plan.decisions, taken)
         network += entrance.objects(app, plan.decisions, taken)
         objects = [*controller, *network]
@@ -70,8 +70,11 @@ def secret_name(app: PlannedApp, key: str) -> str:
     return f"key {key} of the Secret {f'{app.namespace}/' if app.namespace else ''}{app.name}"
 
 
-def _controller(app: PlannedApp, plan: ExportPlan, services: set[str]) -> list[Json]:
-    """Return a Deployment; for an app with volumes of its own, a StatefulSet and the Service that it requires."""
+def _build_controller(app: PlannedApp, plan: ExportPlan, services: set[str]) -> list[Json]:
+    """Return a Deployment, or a StatefulSet with its headless Service if the app has volume claims.
+
+    The conversion is recorded in the ledger, and the Service's name is added to `services`.
+    """
     workload, pod = app.workload, PodBuilder(app, plan.decisions)
     for at in app.after.values():
         reason = "no app waits for another; one that ends is started again"
@@ -82,7 +85,7 @@ def _controller(app: PlannedApp, plan: ExportPlan, services: set[str]) -> list[J
     pod_spec |= placement(app, plan, is_stateful=bool(pod.claims))
     report_too_few_nodes(app, pod_spec)
     template = {"metadata": {"labels": own["labels"]}, "spec": pod_spec}
-    head = {**own, "annotations": _annotations(app)}
+    head = {**own, "annotations": _build_annotations(app)}
     if not pod.claims:
         spec |= {"strategy": update.strategy(app, pod_spec), "template": template}
         return [{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": head, "spec": spec}]
@@ -97,11 +100,12 @@ def _controller(app: PlannedApp, plan: ExportPlan, services: set[str]) -> list[J
     ]
 
 
-def _annotations(app: PlannedApp) -> dict[str, str]:
+def _build_annotations(app: PlannedApp) -> dict[str, str]:
+    """Return the app's id and labels as annotations, and record each in the ledger. Refuse those that do not fit."""
     annotations = {"marathon.mesosphere.io/id": app.workload.id.into("the name, and an annotation")}
     room = 128 * 1024  # half of the limit: `kubectl apply` stores a copy
     for name, label in app.workload.labels.items():
-        key = _annotation_name(name)
+        key = _convert_to_annotation_name(name)
         if not key or key in annotations or (size := len(key) + len(label.value.encode())) > room:
             label.at.refused(
                 "too large for an annotation, or without a usable name", "keep it elsewhere", NO_EQUIVALENT
@@ -113,7 +117,7 @@ def _annotations(app: PlannedApp) -> dict[str, str]:
     return annotations
 
 
-def _annotation_name(label: str) -> str:
+def _convert_to_annotation_name(label: str) -> str:
     prefix, _, name = label.partition("/")
     if _PREFIX.fullmatch(prefix) and name and LABEL.fullmatch(name) and not f".{prefix}".endswith(_RESERVED):
         return label
@@ -122,6 +126,7 @@ def _annotation_name(label: str) -> str:
 
 
 def _breaks_kustomize(value: Any) -> bool:
+    """Return whether any string inside `value` has a character that Kustomize alters or rejects."""
     if isinstance(value, dict):
         return any(map(_breaks_kustomize, value.values()))
     if isinstance(value, list):
@@ -130,6 +135,7 @@ def _breaks_kustomize(value: Any) -> bool:
 
 
 def _report_not_kustomized(app: PlannedApp) -> None:
+    """Add a remark that kustomization.yaml leaves the app out, because of a control character."""
     at = next((text.at for text in app.workload.texts if _breaks_kustomize(text.value)), app.workload.id.at)
     reason = "Kustomize cannot read a control character in a value, so kustomization.yaml does not list the app"
     at.approximated(reason, f"remove the character, or run `kubectl apply -f {app.file}`", _NOT_KUSTOMIZED)

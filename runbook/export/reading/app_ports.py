@@ -28,7 +28,7 @@ _OWN_PORT = re.compile(
 
 
 def network(reader: DefinitionReader) -> Sourced[bool]:
-    """Read whether the app was on the network of its host."""
+    """Return whether the app was on its host's network, and record its network fields in the ledger."""
     app = reader.root
     mode, on_host = app["container"]["docker"]["network"], reader.on_host_network(app["networks"])
     address = app["ipAddress"]
@@ -43,12 +43,12 @@ def network(reader: DefinitionReader) -> Sourced[bool]:
 
 
 def read(reader: DefinitionReader, on_host: Sourced[bool], container: Executable) -> list[AppPort]:
-    """Return the ports of an app, with the numbers on which its program listens."""
+    """Return an app's ports with the numbers on which its program listens. Add a remark where that is a guess."""
     app = reader.root
-    ports = _declared(reader, on_host.value)
+    ports = _read_declared_ports(reader, on_host.value)
     named = variables_in(app["cmd"], app["args"], app["env"], app["healthChecks"])
     named -= {name for name, _ in app["env"].pairs()}  # the app's own values replace Marathon's
-    followed = {index for index, port in enumerate(ports) if named & {"PORTS", *_names(index, port)}}
+    followed = {index for index, port in enumerate(ports) if named & {"PORTS", *_list_port_variables(index, port)}}
     checked = set()
     for check in reading.with_defaults(app["healthChecks"]):
         if check["port"].integer(0, _PORT):
@@ -77,8 +77,11 @@ def _is_bridged(app: Cursor) -> bool:
     return any(mode.text().lower() in ("bridge", "container/bridge") for mode in modes)
 
 
-def _declared(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
-    """Read the one list of ports that has an effect. Marathon's answers repeat its service ports in the others."""
+def _read_declared_ports(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
+    """Return the ports of the one list that applies in the app's network mode. Record the other lists in the ledger.
+
+    Marathon's answers repeat the service ports in those.
+    """
     app = reader.root
     mappings = [app["container"]["portMappings"], app["container"]["docker"]["portMappings"]]
     discovery, definitions, numbers = app["ipAddress"]["discovery"]["ports"], app["portDefinitions"], app["ports"]
@@ -102,14 +105,14 @@ def _declared(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
     if on_host_network and definitions.value is None and numbers.value is None:  # Marathon's default is one port
         ports.append(AppPort(0, ("tcp",), "", 0, 0, (), definitions, of_host=True, is_assigned=True))
     for at in (*mappings, discovery, definitions, numbers):
-        if at and at is not chosen and _repeats(at, ports):
+        if at and at is not chosen and _repeats_service_ports(at, ports):
             at.whole().mapped("repeats the service ports")
         elif at and at is not chosen:
             at.whole().refused("has no effect in the app's network mode", "remove it, or correct the mode", ADDRESS)
     return ports
 
 
-def _repeats(at: Cursor, ports: list[AppPort]) -> bool:
+def _repeats_service_ports(at: Cursor, ports: list[AppPort]) -> bool:
     """Whether a list has nothing but numbers of service ports, as Marathon derives them."""
     items = at.value if isinstance(at.value, list) else [None]
     names = {"", "default", *(port.name for port in ports)}
@@ -126,15 +129,15 @@ def _repeats(at: Cursor, ports: list[AppPort]) -> bool:
 
 
 def variables(all_ports: list[AppPort]) -> dict[str, EnvVariable]:
-    """Marathon gives the ports on the host. Here $HOST is the instance itself, so they are those of the process."""
+    """Return $PORT0 and the other port variables. They have the numbers on which the process listens."""
     ports = [port for port in all_ports if port.is_declared]
     values = {"PORTS": ",".join(str(port.number) for port in ports)} if ports else {}
     for index, port in enumerate(ports):
-        values |= dict.fromkeys(_names(index, port), str(port.number))
+        values |= dict.fromkeys(_list_port_variables(index, port), str(port.number))
     return {name: EnvVariable(value) for name, value in values.items()}
 
 
-def _names(index: int, port: AppPort) -> list[str]:
+def _list_port_variables(index: int, port: AppPort) -> list[str]:
     """Return the names of the variables that have the number of a port."""
     declared = port.number if "portMappings" in port.at.location else port.service
     names = ["PORT", "PORT0"] if index == 0 else [f"PORT{index}"]

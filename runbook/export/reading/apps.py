@@ -44,26 +44,30 @@ _PORT = 65_535
 
 
 def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
-    """Return the workload of an app whose tasks ran on `hosts`."""
+    """Return the workload of an app whose tasks ran on `hosts`, and fill its ledger."""
     app = reader.root
-    container = _container(reader)
+    container = _read_container(reader)
     network = app_ports.network(reader)
     container.ports = app_ports.read(reader, network, container)
     checks = reading.with_defaults(app["healthChecks"])
-    container.health = [probe for item in checks for probe in _health(reader, item, container, network.value)]
-    container.readiness = [probe for at in app["readinessChecks"].each() for probe in _readiness(reader, at, container)]
-    container.mounts = _mounts(reader, app["container"]["volumes"])
-    container.downloads = _downloads(reader)
+    container.health = [
+        probe for item in checks for probe in _read_health_check(reader, item, container, network.value)
+    ]
+    container.readiness = [
+        probe for at in app["readinessChecks"].each() for probe in _read_readiness_check(reader, at, container)
+    ]
+    container.mounts = _read_mounts(reader, app["container"]["volumes"])
+    container.downloads = _read_downloads(reader)
     labels = reader.labels(app["labels"])
     container.environment = {
         **reading.provided(container, id, app["version"].text(), labels),
         **app_ports.variables(container.ports),
         **reader.variables(app["env"]),
     }
-    _command(reader, container)
-    _options(reader, container)
+    _read_command(reader, container)
+    _read_docker_options(reader, container)
     is_resident = any(mount.kind in ("persistent", "external") for mount in container.mounts)
-    _rest(reader, is_resident)
+    _record_remaining_fields(reader, is_resident)
     return Deployable(
         id=Sourced(id, app["id"].whole()),
         instances=Sourced(app["instances"].integer(1, 1_000_000), app["instances"]),
@@ -82,7 +86,8 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     )
 
 
-def _container(reader: DefinitionReader) -> Executable:
+def _read_container(reader: DefinitionReader) -> Executable:
+    """Return an app's container with its image, resources and user. The caller adds the rest."""
     app = reader.root
     container, docker = app["container"], app["container"]["docker"]
     image = docker["image"].text()
@@ -105,7 +110,8 @@ def _container(reader: DefinitionReader) -> Executable:
     )
 
 
-def _command(reader: DefinitionReader, container: Executable) -> None:
+def _read_command(reader: DefinitionReader, container: Executable) -> None:
+    """Set the container's entrypoint or arguments from `cmd` or `args`. Block an app that has nothing to run."""
     cmd, args = reader.root["cmd"], reader.root["args"]
     if cmd.text():
         container.entrypoint = reader.shell(cmd)
@@ -120,7 +126,8 @@ def _command(reader: DefinitionReader, container: Executable) -> None:
         cmd.invalid("the app has no cmd, no args and no image")
 
 
-def _health(reader: DefinitionReader, at: Cursor, container: Executable, on_host: bool) -> list[HealthProbe]:
+def _read_health_check(reader: DefinitionReader, at: Cursor, container: Executable, on_host: bool) -> list[HealthProbe]:
+    """Return a health check with the container's port number, or [] if it is refused. Add remarks to the ledger."""
     kind = _KINDS[at["protocol"].choice(*_KINDS)]
     index, number = at["portIndex"].integer(), at["port"].integer(0, _PORT)
     if number:
@@ -138,7 +145,8 @@ def _health(reader: DefinitionReader, at: Cursor, container: Executable, on_host
     return reader.probe(at, kind, number, at["path"], reader.pieces(command))
 
 
-def _readiness(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
+def _read_readiness_check(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
+    """Return a readiness check. Refuse it in the ledger, and return [], if it has no known port, or has a secret."""
     kind, name = _KINDS[at["protocol"].choice("HTTP", "HTTPS")], at["portName"].text("http-api")
     interval, timeout = at["intervalSeconds"].integer(30) or 1, at["timeoutSeconds"].integer(10) or 1
     path = "/" + at["path"].text().removeprefix("/")
@@ -151,8 +159,9 @@ def _readiness(reader: DefinitionReader, at: Cursor, container: Executable) -> l
     return [HealthProbe(kind, number, path, (), interval, timeout, at)]
 
 
-def _mounts(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
-    mounts = [mount for item in at.each() for mount in _mount(reader, item)]
+def _read_mounts(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
+    """Return an app's mounts, with each reference to a persistent volume resolved. Refuse one to a part of it."""
+    mounts = [mount for item in at.each() for mount in _read_mount(reader, item)]
     # A Docker app reaches its persistent volume through a second entry, whose hostPath is the name of the first.
     volumes = {mount.path: mount for mount in mounts if mount.kind in ("persistent", "external")}
     for mount in mounts:
@@ -167,7 +176,8 @@ def _mounts(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
     ]
 
 
-def _mount(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
+def _read_mount(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
+    """Return the mount for one entry of `volumes`. For an invalid one, block the app, and return []."""
     inner, host, read_only = at["containerPath"].text(), at["hostPath"].text(), at["mode"].choice("RW", "RO") == "RO"
     path, persistent, external = reading.in_sandbox(inner), at["persistent"], at["external"]
     if not inner or path == "/":
@@ -191,7 +201,8 @@ def _mount(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
     return []
 
 
-def _downloads(reader: DefinitionReader) -> list[FetchedFile]:
+def _read_downloads(reader: DefinitionReader) -> list[FetchedFile]:
+    """Return the files of `fetch` and `uris`. An entry of `uris` that repeats one of `fetch` is only recorded."""
     fetch, uris = reader.root["fetch"].each(), reader.root["uris"].each()
     fetched = [item.value.get("uri") for item in fetch if isinstance(item.value, dict)]
     for item in uris:
@@ -201,8 +212,8 @@ def _downloads(reader: DefinitionReader) -> list[FetchedFile]:
     return [download for item in items for download in reader.download(item)]
 
 
-def _options(reader: DefinitionReader, container: Executable) -> None:
-    """Read the options of `docker run`. Those that the model has a place for go there."""
+def _read_docker_options(reader: DefinitionReader, container: Executable) -> None:
+    """Add each option of `docker run` to the container: as a variable, a mount, the entrypoint, or else an option."""
     for at in reader.root["container"]["docker"]["parameters"].each():
         key, value = at["key"].text(), at["value"].word()
         name, equals, text = value.partition("=")
@@ -222,8 +233,8 @@ def _options(reader: DefinitionReader, container: Executable) -> None:
             container.options.append(Sourced((key, reader.rewriter.public(at, value)), at))
 
 
-def _rest(reader: DefinitionReader, is_resident: bool) -> None:
-    """Account for the fields that the model has no place for."""
+def _record_remaining_fields(reader: DefinitionReader, is_resident: bool) -> None:
+    """Record in the ledger the fields that the model has no place for."""
     app = reader.root
     container = app["container"]
     unmatched.state(app, *_STATE)

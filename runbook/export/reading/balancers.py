@@ -1,4 +1,4 @@
-"""What marathon-lb and Traefik 1 did for an app, by its labels. A label that is not known may restrict access.
+"""Read from an app's labels how marathon-lb and Traefik 1 served it. An unknown label may restrict access.
 
 Sources: marathon-lb's `marathon_lb.py` and `config.py`; Traefik 1.7, `docs/configuration/backends/marathon.md`.
 """
@@ -98,7 +98,10 @@ def port_number(text: str) -> int:
 
 
 def read(workload: Deployable) -> Balancing:
-    """Return what the labels of a workload ask for. Those without an effect appear nowhere in the result."""
+    """Return the ports and routes that a workload's labels ask of load balancers.
+
+    Labels without effect are left out.
+    """
     labels = {**workload.labels, **{name: Sourced("(secret)", at) for name, at in workload.secret_labels.items()}}
     result = Balancing()
     ports = [port for port in workload.ports if port.is_declared]
@@ -106,8 +109,8 @@ def read(workload: Deployable) -> Balancing:
     if any(switch and switch.value.lower() in _TRUE for switch in switches):
         result.not_enabled = [port for port, switch in zip(ports, switches, strict=True) if switch is None]
     for index, port in enumerate(ports):
-        _of_haproxy(port, _take(labels, f"HAPROXY_{index}_"), labels.get("HAPROXY_GROUP"), result)
-    _of_traefik(workload.ports, _take(labels, "traefik."), result)
+        _add_haproxy_frontend(port, _pop_labels(labels, f"HAPROXY_{index}_"), labels.get("HAPROXY_GROUP"), result)
+    _add_traefik_frontend(workload.ports, _pop_labels(labels, "traefik."), result)
     for name, label in labels.items():
         if name.startswith("HAPROXY_") and name != "HAPROXY_GROUP" and not name.startswith(_BOOKKEEPING):
             result.unusable.append(label.at)
@@ -116,11 +119,13 @@ def read(workload: Deployable) -> Balancing:
     return result
 
 
-def _take(labels: _Labels, prefix: str) -> _Labels:
+def _pop_labels(labels: _Labels, prefix: str) -> _Labels:
+    """Remove the labels with a prefix from `labels`, and return them without that prefix."""
     return {name.removeprefix(prefix): labels.pop(name) for name in list(labels) if name.startswith(prefix)}
 
 
-def _of_haproxy(port: AppPort, labels: _Labels, app_group: Sourced[str] | None, result: Balancing) -> None:
+def _add_haproxy_frontend(port: AppPort, labels: _Labels, app_group: Sourced[str] | None, result: Balancing) -> None:
+    """Add to `result` how marathon-lb served a port: as a frontend, as disabled, or not at all. Consumes `labels`."""
     enabled, group = labels.pop("ENABLED", None), labels.pop("GROUP", app_group)
     hosts, path, number = labels.pop("VHOST", None), labels.pop("PATH", None), labels.pop("PORT", None)
     if enabled and enabled.value.lower() not in _TRUE:
@@ -133,7 +138,7 @@ def _of_haproxy(port: AppPort, labels: _Labels, app_group: Sourced[str] | None, 
     if number and not port_number(number.value):
         result.unusable.append(number.at)
     if hosts and hosts.value:  # without a host, the path has no effect
-        front.routes = _routes(hosts.value, path.value.split() if path else [])
+        front.routes = _parse_routes(hosts.value, path.value.split() if path else [])
         if not front.routes:
             result.unusable.append(hosts.at)
     front.groups = tuple(group.value.split(",")) if group else ()
@@ -147,10 +152,11 @@ def _of_haproxy(port: AppPort, labels: _Labels, app_group: Sourced[str] | None, 
         front.doubt = "marathon-lb took the * of a virtual host literally"
     if "MODE" in labels and (labels["MODE"].value == "http" or not hosts):
         del labels["MODE"]
-    _add(front, labels, result)
+    _add_frontend(front, labels, result)
 
 
-def _of_traefik(ports: list[AppPort], labels: _Labels, result: Balancing) -> None:
+def _add_traefik_frontend(ports: list[AppPort], labels: _Labels, result: Balancing) -> None:
+    """Add the frontend that Traefik's labels describe to `result`, or list them as unusable. Consumes `labels`."""
     if not labels:
         return
     offer = labels.get("frontend.rule") or labels.get("enable") or next(iter(labels.values()))
@@ -162,27 +168,32 @@ def _of_traefik(ports: list[AppPort], labels: _Labels, result: Balancing) -> Non
         chosen = [port for port in ports if number.value in (str(port.number), str(port.on_host))]
     else:
         chosen = [port for at, port in enumerate(ports) if str(at) == (index.value if index else "0")]
-    routes = _of_rule(rule.value) if rule else []  # without a rule, the host is in Traefik's own configuration
+    routes = (
+        _parse_traefik_rule(rule.value) if rule else []
+    )  # without a rule, the host is in Traefik's own configuration
     if chosen and routes:
         entry_points = labels.get("frontend.entryPoints")
         has_tls = entry_points is None or entry_points.value != "http"
-        _add(Frontend(chosen[0], offer.at, routes=routes, has_tls=has_tls, has_service_port=False), labels, result)
+        _add_frontend(
+            Frontend(chosen[0], offer.at, routes=routes, has_tls=has_tls, has_service_port=False), labels, result
+        )
     else:
         result.unusable.append(offer.at)
 
 
-def _of_rule(rule: str) -> list[tuple[str, str]]:
+def _parse_traefik_rule(rule: str) -> list[tuple[str, str]]:
     """Return the routes of a rule; none if an Ingress cannot express all its conditions."""
     match = re.fullmatch(r"\s*Host:([^;*]+)(?:;\s*PathPrefix:([^;]+))?", rule)
-    return _routes(match[1], (match[2] or "/").split(",")) if match else []
+    return _parse_routes(match[1], (match[2] or "/").split(",")) if match else []
 
 
-def _routes(hosts: str, paths: list[str]) -> list[tuple[str, str]]:
+def _parse_routes(hosts: str, paths: list[str]) -> list[tuple[str, str]]:
     routes = [(host.strip().lower(), path.strip()) for host in hosts.split(",") for path in paths or ["/"]]
     return routes if all(_HOST.fullmatch(host) and _PATH.fullmatch(path) for host, path in routes) else []
 
 
-def _add(front: Frontend, settings: _Labels, result: Balancing) -> None:
+def _add_frontend(front: Frontend, settings: _Labels, result: Balancing) -> None:
+    """Sort the non-default `settings` into the frontend's redirect, tuning and guards, and add it to `result`."""
     for name, label in settings.items():
         value = label.value.lower()
         if value in _DEFAULTS.get(name, ()) or (name in _FLAGS and value not in _TRUE):

@@ -1,4 +1,4 @@
-"""What the readers of apps and of pods share.
+"""Read the fields that apps and pods share. Each reader records what it reads in the definition's ledger.
 
 Sources: Marathon's RAML types of 1.4 to 1.11, `AppDefinition.scala` of 1.1.1, `TaskBuilder.scala`,
 `EnvironmentHelper.scala` and `Constraints.scala`; Mesos' `src/launcher/fetcher.cpp`.
@@ -85,13 +85,13 @@ class DefinitionReader:
     # texts
 
     def pieces(self, at: Cursor, earlier: Sequence[str] | None = None) -> Pieces:
-        """Read a command or an argument, and cut out its secrets."""
+        """Return a command or an argument, split into plain text and secret references. Add those to `secrets`."""
         text, done = at.text(), 0
         pieces: list[str | SecretKey] = []
-        spans = self._secrets_in(at, text, earlier=earlier)
+        spans = self._find_secret_spans(at, text, earlier=earlier)
         for index, (start, end) in enumerate(spans):
             self.rewriter.secret(at, text[start:end])
-            secret = self._literal(at, f"SECRET_{at.name}_{index + 1}".upper(), text, spans, index)
+            secret = self._add_literal_secret(at, f"SECRET_{at.name}_{index + 1}".upper(), text, spans, index)
             punctuation = "".join(sorted({char for char in text[start:end] if not char.isalnum()}))
             pieces += [
                 self.rewriter.public(at, text[done:start]),
@@ -101,32 +101,38 @@ class DefinitionReader:
         return (*pieces, self.rewriter.public(at, text[done:]))
 
     def shell(self, at: Cursor) -> Sourced[list[Pieces]]:
-        """Read a command for the shell."""
+        """Return the entrypoint `/bin/sh -c COMMAND`. Secrets in the command are added to `secrets`."""
         return Sourced([("/bin/sh",), ("-c",), self.pieces(at)], at)
 
     def argv(self, at: Cursor) -> Sourced[list[Pieces]]:
-        """Read a list of arguments."""
+        """Return a list of arguments. Secrets in them are added to `secrets`."""
         items = at.each()
         words = [item.text() for item in items]
         return Sourced([self.pieces(item, words[:index]) for index, item in enumerate(items)], at)
 
     def is_public(self, at: Cursor, text: str, name: str = "") -> bool:
-        """Whether a text may be written. One with a secret is refused: its place cannot refer to a secret."""
-        if found := self._secrets_in(at, text, name):
+        """Return whether a text has no secret. If it has one, refuse its field, which cannot refer to secrets."""
+        if found := self._find_secret_spans(at, text, name):
             at.refused(
-                "contains a secret, which cannot be referenced here", f"set it by hand; {_plain(at)}", NO_EQUIVALENT
+                "contains a secret, which cannot be referenced here",
+                f"set it by hand; {_format_plain_hint(at)}",
+                NO_EQUIVALENT,
             )
         return not found
 
     def stored_secret(self, at: Cursor, key: str) -> SecretKey:
-        """Read the name of an entry of `secrets`."""
+        """Add a secret of Marathon's secret store to `secrets`, and return its reference."""
         name = at.text()
         content = f"the secret {self._sources.get(name) or name} of Marathon's secret store"
-        return self._key(key, content, content)
+        return self._add_secret(key, content, content)
 
-    def _secrets_in(
+    def _find_secret_spans(
         self, at: Cursor, text: str, name: str = "", earlier: Sequence[str] | None = None
     ) -> list[literals.Span]:
+        """Return the positions of the secrets in a text.
+
+        Add its field to `examined` if `plain` or `secret` is decided.
+        """
         if self.decided.plain or self.decided.secret:
             self.examined.add(at.name)
             if at.name in (*self.decided.plain, *self.decided.secret):
@@ -135,10 +141,10 @@ class DefinitionReader:
             return [(0, len(text))]
         return literals.spans(text, self._known.find(text), earlier)
 
-    def _literal(
+    def _add_literal_secret(
         self, at: Cursor, key: str, text: str, spans: Sequence[literals.Span] = (), index: int = 0
     ) -> SecretKey:
-        """Return the reference to a secret: all of `text`, or one of its `spans`."""
+        """Add all of `text`, or one of its `spans`, to `secrets`, with a remark in the ledger. Return its reference."""
         hint = "create the secret; if it is no secret, list the field under `plain`"
         at.approximated("a literal secret, replaced by a reference", hint, SECRET)
         start, end = spans[index] if spans else (0, len(text))
@@ -151,9 +157,12 @@ class DefinitionReader:
             if at.name not in origin.split():
                 description += f" ({'the same as' if span == (0, len(value)) else 'all of it; it contains'} {origin})"
                 break
-        return self._key(key, content, description, is_long=not value.isprintable() or len(value) > _LONGEST_LINE)
+        return self._add_secret(
+            key, content, description, is_long=not value.isprintable() or len(value) > _LONGEST_LINE
+        )
 
-    def _key(self, name: str, content: str, description: str, is_long: bool = False) -> SecretKey:
+    def _add_secret(self, name: str, content: str, description: str, is_long: bool = False) -> SecretKey:
+        """Add a secret to `secrets` under an unused variable name that is derived from `name`, and return it."""
         name = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_")[:200] or "SECRET"
         names = itertools.chain([name], (f"{name}_{number}" for number in itertools.count(2)))
         key = next(key for key in names if key.upper() not in self.secrets)
@@ -162,7 +171,7 @@ class DefinitionReader:
     # parts
 
     def variables(self, at: Cursor) -> dict[str, EnvVariable]:
-        """Read an environment."""
+        """Return the variables of an `env` object. Secrets among them are added to `secrets`."""
         variables = {}
         for name, item in at.pairs():
             if isinstance(item.value, dict):
@@ -172,14 +181,17 @@ class DefinitionReader:
         return variables
 
     def variable(self, name: str, text: str, at: Cursor) -> EnvVariable:
-        """Return a variable. If its value contains a secret, all of the value becomes one."""
-        if self._secrets_in(at, text, name):
+        """Return a variable. If its value contains a secret, all of the value is added to `secrets`."""
+        if self._find_secret_spans(at, text, name):
             self.rewriter.secret(at, text)
-            return EnvVariable(self._literal(at, name, text), at)
+            return EnvVariable(self._add_literal_secret(at, name, text), at)
         return EnvVariable(self.rewriter.public(at, text), at)
 
     def labels(self, at: Cursor) -> dict[str, Sourced[str]]:
-        """Read labels, except those with secrets."""
+        """Return the labels, and refuse those with secrets.
+
+        Add remarks on labels of frameworks and service discovery.
+        """
         labels = {name: Sourced(item.word(), item) for name, item in at.pairs()}
         if (framework := labels.get("DCOS_PACKAGE_FRAMEWORK_NAME")) is not None:
             framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", OLD_CLUSTER)
@@ -193,7 +205,7 @@ class DefinitionReader:
         }
 
     def port(self, at: Cursor, number: int, on_host: int, service: int) -> AppPort:
-        """Read the protocol, name and labels of a port."""
+        """Return a port with these numbers, and with the protocols, name and virtual addresses of its entry."""
         protocol = at["protocol"]
         if isinstance(protocol.value, list):  # a pod may name any protocol, such as http
             named = {"udp" if word.text().lower() == "udp" else "tcp" for word in protocol.each()}
@@ -201,12 +213,12 @@ class DefinitionReader:
             named = set(protocol.choice("tcp", *_OTHER_PROTOCOLS).split(","))
         at["networkNames"].whole().mapped("the one network of the target")
         labels = [(name, label) for name, label in at["labels"].pairs() if self.is_public(label, label.word(), name)]
-        virtual = tuple(address for name, label in labels for address in _virtual(name, label))
+        virtual = tuple(address for name, label in labels for address in _read_virtual_address(name, label))
         protocols = tuple(sorted(named or {"tcp"}))
         return AppPort(number, protocols, at["name"].text(), on_host, service, virtual, at, is_assigned=not number)
 
     def login(self, at: Cursor) -> None:
-        """Account for the login to a registry."""
+        """Record a registry login in the ledger: as replaced if `pull_secret` is decided, otherwise as refused."""
         if at and self.has_login:
             at.whole().mapped("replaced by `pull_secret`")
         elif at:
@@ -216,7 +228,7 @@ class DefinitionReader:
     def probe(
         self, at: Cursor, kind: Literal["http", "https", "tcp", "command"], port: int, path: Cursor, command: Pieces
     ) -> list[HealthProbe]:
-        """Read the times of a health check. Return nothing if the check is refused."""
+        """Return a health check with its timings. If it is unusable, refuse it in the ledger, and return []."""
         interval, timeout = at["intervalSeconds"].integer(60, _DAY), at["timeoutSeconds"].integer(20, _DAY)
         grace, delay = at["gracePeriodSeconds"].integer(300, 365 * _DAY), at["delaySeconds"].integer(0, _DAY)
         failures, url = at["maxConsecutiveFailures"].integer(3, 10_000), "/" + path.text().removeprefix("/")
@@ -232,7 +244,10 @@ class DefinitionReader:
         return []
 
     def download(self, at: Cursor, destination: str = "destPath") -> list[FetchedFile]:
-        """Read an item of `fetch`, `artifacts` or `uris`. Return nothing if it is refused."""
+        """Return the file of an item of `fetch`, `artifacts` or `uris`; [] if it is refused or is a registry login.
+
+        A URL with a secret is added to `secrets`.
+        """
         where, file, extract, executable = at, "", True, False
         if isinstance(at.value, dict):
             where, file = at["uri"], at[destination].text() or at["outputFile"].text()
@@ -257,20 +272,22 @@ class DefinitionReader:
             )
         elif file.startswith(("/", "..")):
             at.refused("the destination is outside the sandbox", "name a relative path", NOT_FETCHED)
-        elif (secret := self._secrets_in(where, uri)) and literals.spans(file, self._known.find(file)):
+        elif (secret := self._find_secret_spans(where, uri)) and literals.spans(file, self._known.find(file)):
             at.refused(
-                "the name of the file contains a secret", f"name it with {destination}; {_plain(where)}", NOT_FETCHED
+                "the name of the file contains a secret",
+                f"name it with {destination}; {_format_plain_hint(where)}",
+                NOT_FETCHED,
             )
         elif secret:
             self.rewriter.secret(where, uri)
-            source = self._literal(where, f"SECRET_{at.name}".upper(), uri)
+            source = self._add_literal_secret(where, f"SECRET_{at.name}".upper(), uri)
             return [FetchedFile(source, file, extract and not executable, executable, at)]
         else:
             return [FetchedFile(self.rewriter.public(where, uri), file, extract and not executable, executable, at)]
         return []
 
     def constraints(self, at: Cursor) -> list[PlacementRule]:
-        """Read constraints: lists in apps, objects in pods."""
+        """Return the constraints, which are lists in apps and objects in pods. An invalid one blocks the app."""
         rules = []
         for item in at.each():
             is_object = isinstance(item.value, dict)
@@ -284,7 +301,7 @@ class DefinitionReader:
         return rules
 
     def on_host_network(self, at: Cursor) -> Sourced[bool]:
-        """Read `networks`."""
+        """Return whether `networks` selects the host's network. Add the named networks to `self.networks`."""
         modes = []
         for network in at.each():
             modes.append(network["mode"].choice("container", "container/bridge", "host"))
@@ -293,13 +310,16 @@ class DefinitionReader:
         return Sourced(not modes or "host" in modes, at)
 
     def join(self, at: Cursor) -> None:
-        """Read the name of a network."""
+        """Add a network's name to `networks`, unless it is empty."""
         if at.text():
             self.networks[at.text()] = at
 
 
-def _virtual(name: str, at: Cursor) -> list[VirtualAddress]:
-    """Read a label of a port. DC/OS drops the slashes from the name of a virtual address."""
+def _read_virtual_address(name: str, at: Cursor) -> list[VirtualAddress]:
+    """Return the virtual address in a port's label. Refuse any other label in the ledger, and return [].
+
+    DC/OS drops the slashes from the name of a virtual address.
+    """
     address, _, number = at.word().rpartition(":")
     if not _VIP.fullmatch(name):
         at.refused("a port has no labels", "check whether a program reads it from Mesos", NO_EQUIVALENT)
@@ -313,12 +333,12 @@ def _virtual(name: str, at: Cursor) -> list[VirtualAddress]:
     return []
 
 
-def _plain(at: Cursor) -> str:
+def _format_plain_hint(at: Cursor) -> str:
     return f"if it is no secret, list {at.name} under the app's `plain`"
 
 
 def limits(at: Cursor) -> dict[str, Sourced[float | None]]:
-    """Read `resourceLimits` (Marathon 1.10). None means unlimited."""
+    """Return the `resourceLimits` of Marathon 1.10 by name. None means unlimited."""
     given = {name: at[name] for name in ("cpus", "mem") if at[name]}
     return {
         name: Sourced(None if item.whole().value == "unlimited" else item.number() or None, item)
@@ -339,7 +359,7 @@ def in_sandbox(path: str) -> str:
 
 
 def upgrade(at: Cursor, default: float = 1) -> Sourced[tuple[float, float]]:
-    """Read an upgrade strategy."""
+    """Return the shares of instances that must stay healthy and that may be added during an upgrade."""
     shares = at["minimumHealthCapacity"].number(default, 1), at["maximumOverCapacity"].number(default, 1)
     return Sourced(shares, at)
 

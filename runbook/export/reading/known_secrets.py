@@ -1,4 +1,4 @@
-"""The values that definitions name as secrets, and the other places at which these values stand."""
+"""Collect the secret values of definitions, and find the same values in other fields and other apps."""
 
 from __future__ import annotations
 
@@ -24,7 +24,11 @@ _EVERYDAY = re.compile(
 
 def shared(id: str, data: Any, decided: AppDecisions) -> dict[str, str]:
     """Return the secrets of a definition that are searched for in all apps, each with the field that has it."""
-    return {value: f"{field} of {id}" for value, field in _named(data, decided).items() if is_distinctive(value)}
+    return {
+        value: f"{field} of {id}"
+        for value, field in _collect_secret_values(data, decided).items()
+        if is_distinctive(value)
+    }
 
 
 class KnownSecrets:
@@ -35,7 +39,7 @@ class KnownSecrets:
     """
 
     def __init__(self, data: Any, decided: AppDecisions, others: Mapping[str, str]) -> None:
-        named = _named(data, decided)
+        named = _collect_secret_values(data, decided)
         self._others = others
         self._own = {
             value: field
@@ -54,10 +58,10 @@ class KnownSecrets:
         return found
 
 
-def _named(data: Any, decided: AppDecisions) -> dict[str, str]:
+def _collect_secret_values(data: Any, decided: AppDecisions) -> dict[str, str]:
     """Return the values of variables and labels that are secrets, and the passwords in their URLs, with the fields."""
     named = {}
-    for field, name, value in _pairs(data):
+    for field, name, value in _list_variables_and_labels(data):
         if field in decided.secret or (field not in decided.plain and is_secret_pair(name, value)):
             named[value] = field
         elif field not in decided.plain:
@@ -67,17 +71,17 @@ def _named(data: Any, decided: AppDecisions) -> dict[str, str]:
 
 
 def _has_other_use(word: str, data: Any) -> bool:
-    """Whether a word is common, a part of the id, an image or a variable's name, or the value of a plain variable."""
-    for _, name, value in _pairs(data):
+    """Return whether a word is common, is in the id, an image or a variable's name, or is a plain variable's value."""
+    for _, name, value in _list_variables_and_labels(data):
         if word.lower() in name.lower() or (word == value and not is_secret_pair(name, value)):
             return True
-    names = [str(part.get(key, "")) for _, part in _parts(data) for key in ("id", "image")]
+    names = [str(part.get(key, "")) for _, part in _list_nested_objects(data) for key in ("id", "image")]
     return bool(_EVERYDAY.fullmatch(word)) or any(word in name for name in names)
 
 
-def _pairs(data: Any) -> Iterator[tuple[str, str, str]]:
+def _list_variables_and_labels(data: Any) -> Iterator[tuple[str, str, str]]:
     """Yield the field, name and value of each variable and label."""
-    for place, part in _parts(data):
+    for place, part in _list_nested_objects(data):
         for key in ("env", "environment", "labels"):
             group = part[key] if isinstance(part.get(key), dict) else {}
             for name in sorted(group):
@@ -88,12 +92,12 @@ def _pairs(data: Any) -> Iterator[tuple[str, str, str]]:
             yield dotted(place), name, value
 
 
-def _parts(data: Any, place: Location = ()) -> Iterator[tuple[Location, dict[str, Any]]]:
+def _list_nested_objects(data: Any, place: Location = ()) -> Iterator[tuple[Location, dict[str, Any]]]:
     """Yield the objects of a definition that can have variables or labels."""
     if isinstance(data, list):
         for index, item in enumerate(data):
-            yield from _parts(item, (*place, index))
+            yield from _list_nested_objects(item, (*place, index))
     elif isinstance(data, dict):
         yield place, data
         for key in ("spec", "containers", "container", "docker", "parameters"):
-            yield from _parts(data.get(key), (*place, key))
+            yield from _list_nested_objects(data.get(key), (*place, key))

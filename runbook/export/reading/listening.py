@@ -1,4 +1,4 @@
-"""The ports on which a program really listens.
+"""Find the ports on which a program really listens.
 
 On the network of its host, or with a containerPort of 0, Marathon only offers a program a port in $PORT0, $PORT1, ….
 The program may ignore it. Source: Marathon's `TaskBuilder.scala` and `docs/docs/ports.md`.
@@ -50,7 +50,7 @@ class PortFinder:
         network: Sourced[bool],
         facts: ImageFacts | None,
     ) -> list[AppPort]:
-        """Return the declared `ports` with their numbers, followed by undeclared ones, whose place is `network`.
+        """Return the declared `ports` with their numbers, followed by undeclared ones. Add all numbers to `taken`.
 
         `followed`: the indexes of the ports whose variable the program evidently reads. `checked`: the numbers that
         health checks name. A number that is only a guess gets a remark.
@@ -59,11 +59,13 @@ class PortFinder:
         if exposed and not any(task.reachable for task in self.tasks):
             self.tasks = ()  # the program may still be starting
         if self.decided is not None:
-            return self._numbered(_as_decided(ports, self.decided, network))
+            return self._assign_port_numbers(_apply_decided_numbers(ports, self.decided, network))
         if self.tasks and network.value:
-            return self._numbered(self._as_observed(ports, followed, network.at))
+            return self._assign_port_numbers(self._correct_by_running_tasks(ports, followed, network.at))
         guessed = [index for index, port in enumerate(ports) if port.is_assigned and index not in followed]
-        ports = self._numbered([_fixed(port, port.service) if i in guessed else port for i, port in enumerate(ports)])
+        ports = self._assign_port_numbers(
+            [_fix_port_number(port, port.service) if i in guessed else port for i, port in enumerate(ports)]
+        )
         for index in guessed:
             port = ports[index]
             if port.is_assigned or port.number not in checked:
@@ -74,14 +76,15 @@ class PortFinder:
         return ports
 
     def report_undeclared(self, at: Cursor) -> None:
-        """Remark that a program on the host's network may have further ports, unless that is settled or reported."""
+        """Add a remark that a program on the host's network may have more ports, unless that is decided or known."""
         if self.decided is not None or self.tasks or self.host_network is not None:
             return
         if all(remark.cause != UNKNOWN_PORT for remarks in at.ledger.remarks.values() for remark in remarks):
             reason = "the app used the network of its host, and gets its own: only its declared ports are reachable"
             at.approximated(reason, f"{_HINT}; or decide `host_network`", UNKNOWN_PORT)
 
-    def _as_observed(self, ports: list[AppPort], followed: Collection[int], at: Cursor) -> list[AppPort]:
+    def _correct_by_running_tasks(self, ports: list[AppPort], followed: Collection[int], at: Cursor) -> list[AppPort]:
+        """Return the ports as the running tasks use them, with undeclared ones. Add a remark on loopback ports."""
         further: dict[int, set[str]] = {}
         for task in self.tasks:
             for number, protocol in task.reachable:
@@ -93,17 +96,20 @@ class PortFinder:
                 result.append(port)
             elif port.service in further:
                 protocols = tuple(sorted(further.pop(port.service)))
-                result.append(replace(_fixed(port, port.service), protocols=protocols))
+                result.append(replace(_fix_port_number(port, port.service), protocols=protocols))
             else:
                 result.append(replace(port, is_idle=has_further))
         local = sorted({number for task in self.tasks for number in task.on_loopback})
         if local and self.host_network is None:
             reason = f"other programs on its slave could reach it at localhost:{', '.join(map(str, local))}"
             at.approximated(reason, "decide `host_network`", UNKNOWN_PORT)
-        return [*result, *(_undeclared(number, sorted(further[number]), at) for number in sorted(further))]
+        return [*result, *(_build_undeclared_port(number, sorted(further[number]), at) for number in sorted(further))]
 
-    def _numbered(self, ports: list[AppPort]) -> list[AppPort]:
-        """Give a number to each port that has none: the declared one, if any user may open it."""
+    def _assign_port_numbers(self, ports: list[AppPort]) -> list[AppPort]:
+        """Return the ports, each with a number, and add all numbers to `taken`.
+
+        A host port without one gets its service port if that is free and unprivileged. Others get the next free number.
+        """
         self.taken.update(port.number for port in ports)
         declared = {port.service for port in ports}
         numbers = itertools.count(_FIRST_ON_HOST if self.host_network else FIRST_PORT)
@@ -117,19 +123,25 @@ class PortFinder:
         return result
 
 
-def _fixed(port: AppPort, number: int) -> AppPort:
-    """Return a port of the host's network whose number the program itself chooses."""
+def _fix_port_number(port: AppPort, number: int) -> AppPort:
+    """Return a copy of a host network port with this fixed number. Return any other port unchanged."""
     return replace(port, number=number, is_assigned=False) if number and port.of_host else port
 
 
-def _undeclared(number: int, protocols: Sequence[str], at: Cursor, *, of_host: bool = True) -> AppPort:
+def _build_undeclared_port(number: int, protocols: Sequence[str], at: Cursor, *, of_host: bool = True) -> AppPort:
     return AppPort(number, tuple(protocols), "", 0, 0, (), at, of_host=of_host, is_published=of_host, is_declared=False)
 
 
-def _as_decided(ports: list[AppPort], numbers: Sequence[int], network: Sourced[bool]) -> list[AppPort]:
-    """The numbers belong to the declared ports in their order. Either list may be longer."""
+def _apply_decided_numbers(ports: list[AppPort], numbers: Sequence[int], network: Sourced[bool]) -> list[AppPort]:
+    """Return the ports with the decided numbers, in order.
+
+    Surplus ports are idle, and surplus numbers become new ports.
+    """
     return [
         *(replace(port, number=number, is_assigned=False) for port, number in zip(ports, numbers, strict=False)),
         *(replace(port, is_idle=True) for port in ports[len(numbers) :]),
-        *(_undeclared(number, ["tcp"], network.at, of_host=network.value) for number in numbers[len(ports) :]),
+        *(
+            _build_undeclared_port(number, ["tcp"], network.at, of_host=network.value)
+            for number in numbers[len(ports) :]
+        ),
     ]

@@ -30,16 +30,16 @@ from runbook.export.reading.unmatched import without_equivalent
 
 
 def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
-    """Return the workload of a pod whose instances ran on `hosts`."""
+    """Return the workload of a pod whose instances ran on `hosts`, and fill its ledger."""
     pod, scheduling = reader.root, reader.root["scheduling"]
     network, labels = reader.on_host_network(pod["networks"]), reader.labels(pod["labels"])
     shared = reader.variables(pod["environment"])
     pod["environment"].mapped("the environment of every container that does not replace it")
-    volumes = {at["name"].text(): _volume(reader, at) for at in pod["volumes"].each()}
+    volumes = {at["name"].text(): _read_volume(reader, at) for at in pod["volumes"].each()}
     containers: list[Executable] = []
     for at in pod["containers"].each():
-        container = _container(reader, at, network.value)
-        container.mounts = [mount for item in at["volumeMounts"].each() for mount in _mount(item, volumes)]
+        container = _read_container(reader, at, network.value)
+        container.mounts = [mount for item in at["volumeMounts"].each() for mount in _read_mount(item, volumes)]
         container.environment = {
             **reading.provided(container, id, pod["version"].text(), labels),
             "MARATHON_CONTAINER_ID": EnvVariable(container.name),
@@ -50,8 +50,8 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     if not containers:
         pod["containers"].invalid("the pod has no container")
     _settle_ports(reader, containers, network)
-    _add_endpoints(containers)
-    _rest(pod, has_nodes=reader.decided.run_on is not None)
+    _add_endpoint_variables(containers)
+    _record_remaining_fields(pod, has_nodes=reader.decided.run_on is not None)
     periods = [at["lifecycle"]["killGracePeriodSeconds"] for at in pod["containers"].each()]
     for period in periods:
         period.mapped("the longest period of all containers")
@@ -74,7 +74,8 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     )
 
 
-def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool) -> Executable:
+def _read_container(reader: DefinitionReader, at: Cursor, on_host_network: bool) -> Executable:
+    """Return a pod's container with its image, resources, command and endpoints, and record them in the ledger."""
     image, resources, user = at["image"], at["resources"], at["user"] or reader.root["user"]
     reader.root["user"].whole().mapped("the default of the containers")
     if image["kind"].choice("DOCKER", "APPC") == "APPC":
@@ -117,25 +118,30 @@ def _container(reader: DefinitionReader, at: Cursor, on_host_network: bool) -> E
 
 
 def _settle_ports(reader: DefinitionReader, containers: list[Executable], network: Sourced[bool]) -> None:
-    """Give the endpoints their numbers, and then read the health checks, which need them."""
+    """Set the port numbers of all containers, and then their health checks, which need those numbers."""
     places, named = reader.root["containers"].each(), variables_in(reader.root)
     checked = {at["healthCheck"][kind]["endpoint"].text() for at in places for kind in ("http", "tcp")} - {""}
     ports = [port for container in containers for port in container.ports]
-    followed = {index for index, port in enumerate(ports) if port.name in checked or named.intersection(_names(port))}
+    followed = {
+        index
+        for index, port in enumerate(ports)
+        if port.name in checked or named.intersection(_list_endpoint_variables(port))
+    }
     ports = reader.finder.settle(ports, followed, (), network, None)
     if network.value and not all(container.ports and container.entrypoint for container in containers):
         reader.finder.report_undeclared(network.at)
     for at, container in zip(places, containers, strict=True):
         count = len(ports) if container is containers[-1] else len(container.ports)
         container.ports, ports = ports[:count], ports[count:]
-        container.health = _health(reader, at["healthCheck"], container) if at["healthCheck"] else []
+        container.health = _read_health_check(reader, at["healthCheck"], container) if at["healthCheck"] else []
 
 
-def _names(port: AppPort) -> list[str]:
+def _list_endpoint_variables(port: AppPort) -> list[str]:
     return [f"{prefix}_{reading.variable_name(port.name)}" for prefix in ("ENDPOINT", "EP_HOST", "EP_CONTAINER")]
 
 
-def _health(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
+def _read_health_check(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
+    """Return a container's HTTP, TCP or command check, or [] if it is refused in the ledger."""
     http, numbers = at["http"], {port.name: port.number for port in container.ports}
     if http:
         is_plain, port = http["scheme"].choice("HTTP", "HTTPS") == "HTTP", numbers.get(http["endpoint"].text(), 0)
@@ -149,8 +155,8 @@ def _health(reader: DefinitionReader, at: Cursor, container: Executable) -> list
     return reader.probe(at, "command", 0, http["path"], line)
 
 
-def _volume(reader: DefinitionReader, at: Cursor) -> MountedVolume:
-    """Return a volume of the pod, as yet without the path of a mount."""
+def _read_volume(reader: DefinitionReader, at: Cursor) -> MountedVolume:
+    """Return a volume of the pod, still without a mount path, and record it in the ledger."""
     name = at["name"].text()
     at.mapped("a volume, where a container mounts it")
     if at["persistent"]:
@@ -163,7 +169,7 @@ def _volume(reader: DefinitionReader, at: Cursor) -> MountedVolume:
     return MountedVolume("host" if host else "scratch", posixpath.normpath(host) if host else name, "", False, at)
 
 
-def _mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVolume]:
+def _read_mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVolume]:
     volume, path, read_only = volumes.get(at["name"].text()), at["mountPath"].text(), at["readOnly"].flag()
     if volume is None or not path:
         at.invalid("expected the name of a volume of the pod, and a mountPath")
@@ -171,21 +177,21 @@ def _mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVolume]
     return [replace(volume, path=reading.in_sandbox(path), read_only=read_only or volume.read_only, at=at)]
 
 
-def _add_endpoints(containers: list[Executable]) -> None:
-    """Give every container the variables of all endpoints."""
+def _add_endpoint_variables(containers: list[Executable]) -> None:
+    """Add the variables of all endpoints to the environment of every container."""
     variables = {
         name: EnvVariable(str(port.number))
         for container in containers
         for port in container.ports
         if port.is_declared
-        for name in _names(port)
+        for name in _list_endpoint_variables(port)
     }
     for container in containers:
         container.environment = variables | container.environment
 
 
-def _rest(pod: Cursor, *, has_nodes: bool) -> None:
-    """Account for the fields that the model has no place for."""
+def _record_remaining_fields(pod: Cursor, *, has_nodes: bool) -> None:
+    """Record in the ledger the fields that the model has no place for."""
     scheduling, backoff = pod["scheduling"], pod["scheduling"]["backoff"]
     delays = {"seconds": backoff["backoff"], "factor": backoff["backoffFactor"], "most": backoff["maxLaunchDelay"]}
     is_resident = any(volume["persistent"] for volume in pod["volumes"].each())

@@ -65,7 +65,10 @@ class SourceContent:
         return sorted((item for item in self.items if item.kind in ("app", "pod")), key=lambda item: item.id)
 
     def add(self, data: Any, file: ParameterFile, place: Location = (), group: str | None = None) -> None:
-        """Add an app, a pod, a group, a list of them, or an answer of Marathon."""
+        """Add the items in `data` to `items`.
+
+        It is an app, a pod, a group, a list of them, or an answer of Marathon.
+        """
         if isinstance(data, list):
             for position, item in enumerate(data):
                 self.add(item, file, (*place, position), group)
@@ -78,8 +81,9 @@ class SourceContent:
             self._add_workload(data, file, place, group)
 
     def _add_group(self, data: dict[str, Any], file: ParameterFile, place: Location, group: str | None) -> None:
+        """Add a group to `items`, followed by its apps, pods and subgroups. One without a valid id is `unusable`."""
         root = Ledger({key: value for key, value in data.items() if key not in _MEMBERS}).root
-        id = _id(root, group, is_group=True)
+        id = _read_absolute_id(root, group, is_group=True)
         self.items.append(SourceItem("group" if id else "unusable", id or "", file.problem(place, "", ""), root))
         if id is None:
             return
@@ -91,6 +95,7 @@ class SourceContent:
                 self.add(data[key], file, (*place, key), id)
 
     def _add_workload(self, data: Any, file: ParameterFile, place: Location, group: str | None) -> None:
+        """Add an app or a pod to `items`, and its tasks' hosts to `old_hosts`. One without a valid id is `unusable`."""
         if isinstance(data, dict) and not is_pod_definition(data):
             data = app_fields.converted(data, file, place)
         root, origin = Ledger(data).root, file.problem(place, "", "")
@@ -102,9 +107,9 @@ class SourceContent:
             state(root, *(key for key in data if key != "spec"))
             root = root["spec"]
         is_pod = "containers" in root.value or place[-2:-1] == ("pods",)
-        id = _id(root, group)
+        id = _read_absolute_id(root, group)
         tasks = data.get("instances" if is_pod else "tasks")
-        hosts = _hosts(tasks if isinstance(tasks, list) else ())
+        hosts = _list_task_hosts(tasks if isinstance(tasks, list) else ())
         self.items.append(SourceItem(("pod" if is_pod else "app") if id else "unusable", id or "", origin, root, hosts))
         self.old_hosts.update(hosts)
 
@@ -113,13 +118,13 @@ def _is_group(data: dict[str, Any], place: Location) -> bool:
     return place[-2:-1] == ("groups",) or not data.keys().isdisjoint(_MEMBERS)
 
 
-def _hosts(tasks: Iterable[Any]) -> list[str]:
+def _list_task_hosts(tasks: Iterable[Any]) -> list[str]:
     names = (task.get("host") or task.get("agentHostname") for task in tasks if isinstance(task, dict))
     return sorted({name for name in names if isinstance(name, str) and name.isprintable()})
 
 
-def _id(root: Cursor, group: str | None, *, is_group: bool = False) -> str | None:
-    """Return the absolute id. Without a valid one, refuse all of the definition."""
+def _read_absolute_id(root: Cursor, group: str | None, *, is_group: bool = False) -> str | None:
+    """Return the absolute id. If it is invalid, refuse the whole definition in its ledger, and return None."""
     name = root["id"].text("/" if is_group and group is None else "")
     key = resolved(name, (group or "").lstrip("/"))
     if "${" in name or "{{" in name:
@@ -142,12 +147,12 @@ def read(paths: Sequence[Path], *, identities: Sequence[Path] = (), without: Pat
     first = paths[0]
     is_backup = any((directory / "store.json").is_file() for directory in (first, first.absolute().parent.parent))
     if is_backup and first.is_dir() and len(paths) == 1:
-        return checked(_of_backup(first, identities), first)
+        return checked(_read_backup(first, identities), first)
     if identities:
         raise ParameterError.of(COMMAND_LINE, "--identity", "applies only to backups", "remove --identity")
     if len(paths) == 1 and _is_site(first):
         return of_site(Site.load(first))
-    return checked(_of_files(paths, without), first)
+    return checked(_read_files(paths, without), first)
 
 
 def _is_site(path: Path) -> bool:
@@ -175,7 +180,11 @@ def checked(content: SourceContent, source: Path) -> SourceContent:
     return content
 
 
-def _of_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
+def _read_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
+    """Return the definitions in files and directories, except those of the export in `without`.
+
+    Raises ParameterError.
+    """
     content, given = SourceContent(), ParameterFile(COMMAND_LINE)
     problems: list[Problem] = []
     for path in paths:
@@ -200,7 +209,8 @@ def _of_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
     return content
 
 
-def _of_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
+def _read_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
+    """Return the apps of a backup, or of the last one in a store. Notes name the pods, which a backup lacks."""
     from runbook.store import Identities, Store
 
     is_store = (path / "store.json").is_file()
@@ -237,10 +247,10 @@ def of_site(site: Site) -> SourceContent:
     content.old_hosts.update(name for host in site.hosts for name in (host.name, host.address))
     checked(content, site.file)
     questions = {
-        "the attributes of the slaves": _ask_mesos,
-        "the ports of the tasks": _ask_slaves,
-        "the digests of images": _ask_registry,
-        "the settings of images": _ask_image_settings,
+        "the attributes of the slaves": _add_slave_attributes,
+        "the ports of the tasks": _add_task_sockets,
+        "the digests of images": _add_image_digests,
+        "the settings of images": _add_image_settings,
     }
     for subject, ask in questions.items():
         try:
@@ -253,6 +263,7 @@ def of_site(site: Site) -> SourceContent:
 def _add_cluster(
     content: SourceContent, name: Path, apps: list[Any], groups: Mapping[str, Any], hosts: Mapping[str, list[str]]
 ) -> None:
+    """Add a cluster's apps and groups to `content`, with the hosts on which their tasks ran."""
     file = ParameterFile(name)
     content.add(apps, file)
     content.add([{"id": id, "dependencies": list(groups[id])} for id in sorted(groups)], file, ("groups",))
@@ -261,7 +272,7 @@ def _add_cluster(
         content.old_hosts.update(item.hosts)
 
 
-def _ask_mesos(site: Site, content: SourceContent) -> None:
+def _add_slave_attributes(site: Site, content: SourceContent) -> None:
     from runbook.services.mesos.client import masters_of
 
     with masters_of(site) as masters:
@@ -270,11 +281,12 @@ def _ask_mesos(site: Site, content: SourceContent) -> None:
         )
 
 
-def _ask_registry(site: Site, content: SourceContent) -> None:
+def _add_image_digests(site: Site, content: SourceContent) -> None:
+    """Add the digests of the apps' images in the site's registry to `content`, and a note for each missing one."""
     from runbook.services.registry.client import Registry
 
     prefix = f"{site.registry_address}/"
-    images = sorted({image for item in content.workloads for image in _images(item.root.value)})
+    images = sorted({image for item in content.workloads for image in _list_images(item.root.value)})
     if own := [image for image in images if image.startswith(prefix) and "@" not in image]:
         with Registry.of(site) as registry:
 
@@ -289,18 +301,21 @@ def _ask_registry(site: Site, content: SourceContent) -> None:
                     content.notes.append(f"the registry does not have {image}")
 
 
-def _ask_image_settings(site: Site, content: SourceContent) -> None:
-    """The registry overrules the slaves: it has the image that the target will pull."""
+def _add_image_settings(site: Site, content: SourceContent) -> None:
+    """Add the settings of the registry's images to `content`. They override the slaves': the target pulls these."""
     from runbook.services.registry.client import Registry
 
     prefix = f"{site.registry_address}/"
-    images = {image for item in content.workloads for image in _images(item.root.value) if image.startswith(prefix)}
+    images = {
+        image for item in content.workloads for image in _list_images(item.root.value) if image.startswith(prefix)
+    }
     digests = {image: image.partition("@")[2] for image in images if "@" in image} | content.digests
     if not digests:
         return
     with Registry.of(site) as registry:
 
-        def ask(image: str) -> str:
+        def add_settings(image: str) -> str:
+            """Add one image's settings to `content`. Return "", or a note if they cannot be read."""
             repository = re.split("[:@]", image.removeprefix(prefix))[0]
             try:
                 config = registry.image_config(repository, registry.cached_manifest(repository, digests[image]))
@@ -309,13 +324,14 @@ def _ask_image_settings(site: Site, content: SourceContent) -> None:
             content.images[image] = ImageFacts.of(config.settings)
             return ""
 
-        content.notes += filter(None, registry.map(ask, sorted(digests)))
+        content.notes += filter(None, registry.map(add_settings, sorted(digests)))
 
 
-def _ask_slaves(site: Site, content: SourceContent) -> None:
+def _add_task_sockets(site: Site, content: SourceContent) -> None:
+    """Add the listening ports and the image settings of the running tasks, read over SSH, to `content`."""
     from runbook.remote.hosts import Hosts
 
-    running = [(item, task) for item in content.workloads for task in _current_tasks(item.root.value)]
+    running = [(item, task) for item in content.workloads for task in _select_current_tasks(item.root.value)]
     if not running:
         return
     with Hosts.of(site, "mesos_slave") as hosts:
@@ -325,17 +341,17 @@ def _ask_slaves(site: Site, content: SourceContent) -> None:
         if task["id"] in result.sockets:
             content.sockets.setdefault(item.id, []).append(result.of_task(task["id"], task.get("ports") or ()))
         if task["id"] in result.images:
-            content.images |= dict.fromkeys(_images(item.root.value), result.images[task["id"]])
+            content.images |= dict.fromkeys(_list_images(item.root.value), result.images[task["id"]])
 
 
-def _current_tasks(app: dict[str, Any]) -> list[dict[str, Any]]:
+def _select_current_tasks(app: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the started tasks that run this definition, and not an earlier one."""
     changed = (app.get("versionInfo") or {}).get("lastConfigChangeAt", "")
     started = [task for task in app.get("tasks", ()) if task.get("id") and task.get("startedAt")]
     return [task for task in started if task.get("version", "") >= changed]
 
 
-def _images(definition: dict[str, Any]) -> list[str]:
+def _list_images(definition: dict[str, Any]) -> list[str]:
     """Return the images of a definition that Marathon has accepted."""
     docker = (definition.get("container") or {}).get("docker") or {}
     of_pod = [(container.get("image") or {}).get("id") for container in definition.get("containers", ())]

@@ -40,17 +40,17 @@ class SlaveSurvey:
 
 
 def survey_of(host: HostFacts) -> SlaveSurvey:
-    """Return what one slave shows. Raises FactUnknown: a part of the answer would make open ports look closed."""
+    """Return the sockets and images of the tasks on one slave. Raises FactUnknown rather than return only a part."""
     host.load([ReaderId(), ListeningSockets(), Processes(), Environments(), RunningContainers()])
     if host.value(ReaderId()) != 0:
         raise FactUnknown(ListeningSockets.program, "only root can list the sockets of all tasks")
     table = host.need(Processes())
     environments = host.need(Environments())
-    containers = _containers_of_tasks(host)
+    containers = _find_task_containers(host)
     tasks = {pid: task for pid in environments.words if (task := environments.variables(pid).get(TASK_ID))}
     tasks |= {container.pid: task for task, container in containers.items()}
 
-    survey = SlaveSurvey({task: set() for task in tasks.values()}, _images(host, containers))
+    survey = SlaveSurvey({task: set() for task in tasks.values()}, _inspect_images(host, containers))
     for socket in host.value(ListeningSockets()) or ():
         if socket.protocol == "udp" and socket.port >= _FIRST_EPHEMERAL:
             continue  # probably a client: with UDP its socket looks like a server's
@@ -63,13 +63,13 @@ def survey_of(host: HostFacts) -> SlaveSurvey:
     return survey
 
 
-def _containers_of_tasks(host: HostFacts) -> dict[str, ContainerDetails]:
+def _find_task_containers(host: HostFacts) -> dict[str, ContainerDetails]:
     """Return the running containers that belong to a task, by its id."""
     containers = map(host.value, (running_containers(host) or {}).values())
     return {task: details for details in containers if details and (task := details.environment.get(TASK_ID))}
 
 
-def _images(host: HostFacts, containers: Mapping[str, ContainerDetails]) -> dict[str, ImageFacts]:
+def _inspect_images(host: HostFacts, containers: Mapping[str, ContainerDetails]) -> dict[str, ImageFacts]:
     """Return the images of containers, by the id of the task. One that cannot be inspected is left out."""
     images = {task: InspectedImage(container.image_id) for task, container in containers.items()}
     host.load(images.values())
@@ -78,7 +78,7 @@ def _images(host: HostFacts, containers: Mapping[str, ContainerDetails]) -> dict
 
 
 def ask(hosts: Hosts) -> SlaveSurvey:
-    """Return what the `hosts` show. A host that fails is named in `failures`; nothing is raised."""
+    """Return the sockets and images of the tasks on all `hosts`. A host that fails is listed in `failures`."""
     survey = SlaveSurvey()
     for name, shown in hosts.examine(survey_of).items():
         if isinstance(shown, Unknown):

@@ -1,4 +1,4 @@
-"""Fields that no target has. Marathon's defaults, which its answers spell out, make no remark."""
+"""Record in the ledger the fields that no target has. One with Marathon's default value counts as mapped."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ _HARMLESS_OPTION = re.compile(
 
 
 def state(at: Cursor, *names: str) -> None:
-    """Account for the fields that Marathon adds to its answers."""
+    """Record these fields as mapped: Marathon adds them to its answers, and they are no part of the definition."""
     for name in names:
         if at[name]:
             at[name].whole().mapped("state of the old cluster, no part of the definition")
 
 
 def without_equivalent(at: Cursor, reason: str, hint: str, *defaults: Any, cause: Cause = NO_EQUIVALENT) -> None:
-    """Account for a field that no target has. It loses nothing if it has one of Marathon's `defaults`."""
+    """Record a field that no target has: as mapped if its value is in `defaults`, otherwise as refused."""
     if at and at.whole().value in defaults:
         at.mapped("Marathon's default; that of the target applies")
     elif at:
@@ -38,7 +38,7 @@ def without_equivalent(at: Cursor, reason: str, hint: str, *defaults: Any, cause
 
 
 def resource_roles(at: Cursor, *, has_nodes: bool) -> None:
-    """Account for the roles of the slaves that an app accepts. `has_nodes`: whether `run_on` is decided."""
+    """Record `acceptedResourceRoles` as refused, unless it accepts any slave, or `run_on` is decided (`has_nodes`)."""
     if at and has_nodes:
         at.whole().mapped("replaced by decision")
         return
@@ -48,7 +48,7 @@ def resource_roles(at: Cursor, *, has_nodes: bool) -> None:
 
 
 def scheduling(at: Cursor, backoff: dict[str, Cursor], *, is_resident: bool) -> None:
-    """Account for the settings of Marathon's scheduler. `backoff` has the fields `seconds`, `factor` and `most`."""
+    """Record non-default scheduler settings as refused. `backoff` has the fields `seconds`, `factor` and `most`."""
     for name, defaults in {"seconds": (1,), "factor": (1.15,), "most": (300, 3600)}.items():
         reason, hint = "the delay between restarts cannot be set", "expect the delays of the target"
         without_equivalent(backoff[name], reason, hint, *defaults, cause=DETAIL)
@@ -62,23 +62,23 @@ def scheduling(at: Cursor, backoff: dict[str, Cursor], *, is_resident: bool) -> 
 
 
 def role(at: Cursor) -> None:
-    """Account for the Mesos role of an app or a pod."""
+    """Record a non-default Mesos role as refused."""
     without_equivalent(at, "there are no roles", "use a namespace with a quota", "*", "slave_public")
 
 
 def disk_choice(persistent: Cursor) -> None:
-    """Account for the fields with which a persistent volume chooses its disk."""
+    """Record as refused the fields with which a persistent volume chooses its disk."""
     for name in ("type", "maxSize", "profileName", "constraints"):
         without_equivalent(persistent[name], "the disk cannot be chosen so", "use a storage class or driver", "root")
 
 
 def network_policy(at: Cursor) -> None:
-    """Account for the groups or labels by which the plugin of a network may have restricted traffic."""
+    """Record as refused the groups or labels by which a network plugin may have restricted traffic."""
     without_equivalent(at, "all apps share one network", "restrict the traffic if this setting did", cause=EXPOSURE)
 
 
 def docker_option(key: str, value: str, at: Cursor) -> None:
-    """Account for an option of `docker run` that is not exported, by the harm of its loss."""
+    """Record an option of `docker run` as refused, with a cause that fits the harm of its loss."""
     reason, hint = f"no equivalent is written for Docker's option {key}", "carry it over by hand if it matters"
     if key in _STORAGE_OPTIONS:
         reason += ": the app starts without this data, and what it writes there ends with its container"

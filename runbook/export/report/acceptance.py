@@ -1,4 +1,4 @@
-"""What `accept` closes, and what becomes of an entry that closes nothing. Accepting never changes a written file."""
+"""Check the entries of the decision `accept` against the report. Accepting never changes a written file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:
     Raises ParameterError for one that names neither.
     """
     problems, idle, refused = [], [], []
-    for place, names, items, sources in _scopes(plan, report):
+    for place, names, items, sources in _list_accept_scopes(plan, report):
         remarks = [remark for item in items for remark in item.remarks]
         for name in names:
             named = [remark for remark in remarks if name in (remark.field, remark.cause)]
@@ -29,7 +29,7 @@ def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:
                 refused.append(f"{name} ({place})")
             if named:
                 continue
-            if name in CAUSES or any(name in _fields(source) for source in sources):
+            if name in CAUSES or any(name in _list_field_names(source) for source in sources):
                 idle.append(f"{name} ({place})")
             else:
                 known = sorted({*CAUSES, *(remark.field for remark in remarks)})
@@ -41,7 +41,7 @@ def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:
     return [f"`accept` {message}: {first(entries, 3)}" for message, entries in messages.items() if entries]
 
 
-def _scopes(
+def _list_accept_scopes(
     plan: ExportPlan, report: ExportReport
 ) -> Iterator[tuple[str, Collection[str], Sequence[ItemReport], Sequence[SourceItem]]]:
     """Yield the place of each `accept`, its entries, and the reports and definitions to which it applies."""
@@ -52,7 +52,7 @@ def _scopes(
         yield f"apps.{id}", plan.decisions.own(id).accept, [reports[id]], [app.item]
 
 
-def _fields(source: SourceItem) -> set[str]:
+def _list_field_names(source: SourceItem) -> set[str]:
     """Return the fields that can have a remark: those that a definition has or leaves unstated, except a valid id."""
     ledger = source.root.ledger
     present = {leaf[:end] for leaf in leaves(ledger.data) for end in range(len(leaf) + 1)}

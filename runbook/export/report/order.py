@@ -38,7 +38,7 @@ class MoveStep(msgspec.Struct, frozen=True):
 
 
 def of(plan: ExportPlan) -> list[MoveStep]:
-    """Return all apps. In a circle, one app comes before a client of its own."""
+    """Return a step for each app, in the order of the move: clients before the apps that they need, cycles aside."""
     book = AddressBook(plan)
     apps = sorted(plan.apps, key=lambda app: app.item.id)
     needs: dict[PlannedApp, list[PlannedApp]] = {}
@@ -54,15 +54,15 @@ def of(plan: ExportPlan) -> list[MoveStep]:
             app.stays,
             [server.item.id for server in needs[app]],
             [client.item.id for client in clients[app]],
-            _meanwhile(app),
-            _old_clients(app, clients[app]),
+            _list_stable_addresses(app),
+            _list_redirect_instructions(app, clients[app]),
         )
-        for app in _sorted(clients)
+        for app in _sort_clients_first(clients)
     ]
 
 
-def _sorted(clients: dict[PlannedApp, list[PlannedApp]]) -> list[PlannedApp]:
-    """Search in depth. graphlib would start again for each circle, and apps that call each other make many."""
+def _sort_clients_first(clients: dict[PlannedApp, list[PlannedApp]]) -> list[PlannedApp]:
+    """Return the apps, each after its clients, by a depth-first search. graphlib would start again for each cycle."""
     result, entered = [], set()
     stack = [(app, False) for app in reversed(clients)]
     while stack:
@@ -75,14 +75,15 @@ def _sorted(clients: dict[PlannedApp, list[PlannedApp]]) -> list[PlannedApp]:
     return result
 
 
-def _meanwhile(app: PlannedApp) -> list[str]:
+def _list_stable_addresses(app: PlannedApp) -> list[str]:
     stable = app.reach.stable
     if stable is None:
         return []
     return [f"{host}:{number}" for host in stable.hosts for number in stable.numbers.values()]
 
 
-def _old_clients(app: PlannedApp, clients: list[PlannedApp]) -> list[str]:
+def _list_redirect_instructions(app: PlannedApp, clients: list[PlannedApp]) -> list[str]:
+    """Return the instructions for pointing an app's remaining clients to it after it has moved."""
     steps = []
     hosts = sorted({site.host for site in app.reach.virtual_hosts})
     if hosts:

@@ -1,4 +1,4 @@
-"""The report for one screen of a terminal. The more apps an export has, the more is left to the page."""
+"""Format the report for one screen of a terminal. With many apps, the details are left to the HTML page."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def lines(report: ExportReport) -> Iterator[str]:
     if len(report.items) <= _FEW:
         yield from (*aligned(report.table), "")
         for cause in causes:
-            yield from _with_remarks(report, cause)
+            yield from _format_cause_with_remarks(report, cause)
         if report.proposals:
             yield from (
                 "proposed for decisions.yml; merge it if you have `all_apps` already:",
@@ -26,16 +26,16 @@ def lines(report: ExportReport) -> Iterator[str]:
                 "",
             )
     elif causes:
-        yield from _table(causes)
-    yield from _accepted(report)
-    yield from _by_hand(report)
+        yield from _format_cause_table(causes)
+    yield from _format_accepted(report)
+    yield from _format_manual_work(report)
     yield from report.prerequisites[:_EXAMPLES]
     if waiting := [step.id for step in report.order if step.stays]:
         yield f"to move, in this order: {first(waiting, _EXAMPLES)}"
     yield from (*report.notes, *report.warnings, report.summary)
 
 
-def _table(causes: Sequence[CauseReport]) -> Iterator[str]:
+def _format_cause_table(causes: Sequence[CauseReport]) -> Iterator[str]:
     rows = [[f"! {cause.harm}", f"{len(cause.open):5,}", cause.name, cause.title] for cause in causes[:_CAUSES]]
     yield from aligned([["  risk", " apps", "cause", ""], *rows])
     if len(causes) > _CAUSES:
@@ -43,7 +43,8 @@ def _table(causes: Sequence[CauseReport]) -> Iterator[str]:
     yield ""
 
 
-def _with_remarks(report: ExportReport, cause: CauseReport) -> Iterator[str]:
+def _format_cause_with_remarks(report: ExportReport, cause: CauseReport) -> Iterator[str]:
+    """Yield the lines for one cause: its title, and its first open remarks with their hints."""
     yield f"{cause.name}: {cause.title} (risk: {cause.harm})"
     groups = [group for group in report.remarks_of(cause) if group.state == "open"]
     for group in groups[:_EXAMPLES]:
@@ -55,8 +56,8 @@ def _with_remarks(report: ExportReport, cause: CauseReport) -> Iterator[str]:
     yield ""
 
 
-def _accepted(report: ExportReport) -> Iterator[str]:
-    """A field that was accepted for one remark can get another later, so every cause that it closes is named."""
+def _format_accepted(report: ExportReport) -> Iterator[str]:
+    """Yield the lines on accepted remarks. An accepted field can get new remarks, so their causes are named."""
     by_cause = [f"{cause.name} ({len(cause.accepted):,})" for cause in report.causes if cause.accepted]
     if by_cause:
         yield f"accepted: {first(by_cause, 6)}"
@@ -69,7 +70,8 @@ def _accepted(report: ExportReport) -> Iterator[str]:
         yield f"  also: {', '.join(cause.name for cause in by_field[_EXAMPLES:])}"
 
 
-def _by_hand(report: ExportReport) -> Iterator[str]:
+def _format_manual_work(report: ExportReport) -> Iterator[str]:
+    """Yield one line that counts the volumes, secrets, addresses and other work that the report lists."""
     counts = [
         (sum(len(app.data) for app in report.apps), "volume to copy", "volumes to copy"),
         (sum(len(app.secrets) for app in report.apps), "secret", "secrets"),

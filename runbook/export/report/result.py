@@ -1,4 +1,4 @@
-"""The result of an export: for the terminal, as HTML and as JSON. It repeats no secret."""
+"""Build the report of an export, for the terminal, as HTML and as JSON. It contains no secret."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class ItemReport(msgspec.Struct, frozen=True):
 
     @property
     def written(self) -> str:
-        """The file, or what the export has instead."""
+        """The app's file; or `only its names`, or `not written`."""
         if self.status == "stays on Marathon" and any(change.new for change in self.addresses):
             return "only its names"
         return self.file or "not written"
@@ -154,7 +154,7 @@ class ExportReport(msgspec.Struct, frozen=True):
 
     @property
     def summary(self) -> str:
-        """`2 of 3 apps written; ready: 2, blocked: 1`."""
+        """One line such as `2 of 3 apps written; ready: 2, blocked: 1`."""
         counts = Counter(app.status for app in self.apps)
         parts = ", ".join(f"{status}: {counts[status]:,}" for status in get_args(Readiness) if counts[status])
         return f"{sum(bool(app.file) for app in self.apps):,} of {plural(len(self.apps), 'app')} written; {parts}"
@@ -176,7 +176,7 @@ class ExportReport(msgspec.Struct, frozen=True):
     def remarks_of(self, cause: CauseReport) -> list[RemarkGroup]:
         """Return the remarks of a cause: open ones first, and then the most frequent."""
         places: dict[tuple[RemarkState, str, str], list[tuple[str, str]]] = {}
-        for item in _moving(self.items):
+        for item in _select_moving(self.items):
             for remark in item.remarks:
                 if remark.cause == cause.name:
                     places.setdefault((remark.state, remark.reason, remark.hint), []).append((item.id, remark.field))
@@ -204,7 +204,7 @@ class ExportReport(msgspec.Struct, frozen=True):
         yield from (*self.notes, *self.warnings, self.summary)
 
     def files(self) -> dict[str, str]:
-        """Return report.html and report.json."""
+        """Return the texts of report.html and report.json, by name."""
         data = msgspec.json.format(msgspec.json.encode(self), indent=1).decode()
         numbers = {item.id: number for number, item in enumerate(self.items, 1)}
         page = templates.render("report", _HERE, report=self, numbers=numbers, plural=plural)
@@ -219,34 +219,35 @@ def aligned(rows: Sequence[Sequence[str]]) -> Iterator[str]:
 
 
 def of(plan: ExportPlan, target: str, secret_name: Callable[[PlannedApp, str], str]) -> ExportReport:
-    """Close the ledgers of a plan whose writer has run."""
+    """Return the report of a plan, from its ledgers. Its writer must have run."""
     planned = {app.item.id: app for app in plan.apps}
     apps: list[ItemReport] = []
     groups: list[ItemReport] = []
     for item in sorted(plan.content.items, key=lambda item: (item.id, item.origin)):
         app = planned.get(item.id) if item.kind in ("app", "pod") else None
         if app:
-            apps.append(_item(item, app, _secrets(app, secret_name), app.decided.accept))
+            apps.append(_build_item_report(item, app, _list_secrets(app, secret_name), app.decided.accept))
         elif item.kind == "group":
-            groups.append(_item(item, None, [], plan.decisions.all_apps.accept))
+            groups.append(_build_item_report(item, None, [], plan.decisions.all_apps.accept))
         else:
-            apps.append(_item(item, None, [], ()))
+            apps.append(_build_item_report(item, None, [], ()))
     return ExportReport(
         target,
         apps,
         groups,
         namespaces=plan.namespaces,
         notes=plan.content.notes,
-        causes=_causes([*apps, *groups]),
+        causes=_summarize_causes([*apps, *groups]),
         differences=differences.GENERAL[target],
         proposals=addresses.proposals(plan),
         order=order.of(plan),
-        prerequisites=list(_prerequisites(plan)),
+        prerequisites=list(_list_prerequisites(plan)),
         command=secret_script.command(target) if secret_script.is_needed(plan) else "",
     )
 
 
-def _prerequisites(plan: ExportPlan) -> Iterator[str]:
+def _list_prerequisites(plan: ExportPlan) -> Iterator[str]:
+    """Yield what the operator must set up in the target for the old names and for TLS."""
     decided = plan.decisions
     if decided.old_names:
         yield f"give {old_names.FILE} to CoreDNS, again after each export"
@@ -258,7 +259,7 @@ def _prerequisites(plan: ExportPlan) -> Iterator[str]:
     yield from (f"create the Secret {name} with `kubectl create secret tls`" for name in sorted(certificates))
 
 
-def _secrets(app: PlannedApp, secret_name: Callable[[PlannedApp, str], str]) -> list[SecretReport]:
+def _list_secrets(app: PlannedApp, secret_name: Callable[[PlannedApp, str], str]) -> list[SecretReport]:
     return [
         SecretReport(
             secret_name(app, secret.key), secret.content, secret.description, secret_script.value_file(app, secret)
@@ -267,37 +268,39 @@ def _secrets(app: PlannedApp, secret_name: Callable[[PlannedApp, str], str]) -> 
     ]
 
 
-def _moving(items: Sequence[ItemReport]) -> list[ItemReport]:
-    """The remarks of an app that stays ask for nothing yet, so only its own entry has them."""
+def _select_moving(items: Sequence[ItemReport]) -> list[ItemReport]:
+    """Return the items that do not stay on Marathon. The remarks of the others need no action yet."""
     return [item for item in items if item.status != "stays on Marathon"]
 
 
-def _causes(items: Sequence[ItemReport]) -> list[CauseReport]:
+def _summarize_causes(items: Sequence[ItemReport]) -> list[CauseReport]:
+    """Return each cause with its apps by state, the worst first."""
     ids: dict[str, dict[RemarkState, set[str]]] = {}
-    for item in _moving(items):
+    for item in _select_moving(items):
         for remark in item.remarks:
             ids.setdefault(remark.cause, {}).setdefault(remark.state, set()).add(item.id)
     reports = []
-    for name in sorted(ids, key=lambda name: (_rank(name), -len(ids[name].get("open", ())), name)):
+    for name in sorted(ids, key=lambda name: (_rank_cause(name), -len(ids[name].get("open", ())), name)):
         cause = CAUSES[name]
         by_state = [sorted(ids[name].get(state, ())) for state in get_args(RemarkState)]
         reports.append(CauseReport(name, cause.title, cause.harm.name.lower().replace("_", " "), *by_state))
     return reports
 
 
-def _rank(name: str) -> tuple[int, int]:
+def _rank_cause(name: str) -> tuple[int, int]:
     """Return the key that sorts the worst cause first."""
     return -CAUSES[name].harm, -CAUSES[name].need
 
 
-def _item(
+def _build_item_report(
     item: SourceItem, app: PlannedApp | None, secrets: list[SecretReport], accepted: Collection[str]
 ) -> ItemReport:
+    """Return the report of one app or group: its status, remarks and fields. `accepted` has its `accept` entries."""
     ledger = item.root.ledger
     balance = ledger.balance()
     every = dict.fromkeys([*(remark for remarks in ledger.remarks.values() for remark in remarks), *balance.values()])
-    remarks = [_remark(remark, remark.cause.name, accepted) for remark in every if remark.cause]
-    remarks.sort(key=lambda remark: (_rank(remark.cause), remark.field))
+    remarks = [_build_remark_report(remark, remark.cause.name, accepted) for remark in every if remark.cause]
+    remarks.sort(key=lambda remark: (_rank_cause(remark.cause), remark.field))
     fields = [FieldReport(dotted(leaf), _TREATMENTS[one.treatment], one.reason) for leaf, one in balance.items()]
     status: Readiness = "needs a decision" if any(remark.open for remark in remarks) else "ready"
     if app and app.stays:
@@ -311,7 +314,8 @@ def _item(
     return ItemReport(item.id or origin, item.kind, status, file, origin, remarks, secrets, moves, fields, changes)
 
 
-def _remark(remark: Remark, cause: str, accepted: Collection[str]) -> FieldReport:
+def _build_remark_report(remark: Remark, cause: str, accepted: Collection[str]) -> FieldReport:
+    """Return a remark for the report. It is open if it needs action, unless `accepted` may close it and does."""
     field = dotted(remark.location)
     closed_by: Literal["", "cause", "field"] = ""
     if remark.need is Need.REVIEW and cause in accepted:
