@@ -121,7 +121,7 @@ def _report_addresses_known_by_port(plan: ExportPlan) -> None:
         if "." in host or host.startswith("marathon-lb"):
             server = balanced.get(port)
         if server and host != server.name:
-            reason = f"by its port, an address leads to {server.item.id} through its slave or the load balancer"
+            reason = f"judging by its port, an address reaches {server.item.id} through a slave or load balancer"
             hint = "if so, `replace` it by its successor, or point that name to the new side"
             text.at.approximated(reason, hint, OLD_CLUSTER)
 
@@ -182,7 +182,7 @@ def _report_replacement(client: PlannedApp, mention: Mention, book: AddressBook)
             _report_successor(client, replace(mention, ways={server: servers[server]}), server, host, port)
         other = book.named(host, client.namespace)
         if port and other and not named and not other.leads(int(port[1:7])):
-            reason = f"{host} is another app than {mention.address} led to, and has no port {port[1:]}"
+            reason = f"{host} is not the app behind {mention.address}, and has no port {port[1:]}"
             mention.text.at.approximated(reason, "`replace` each address together with its port", ADDRESS)
 
 

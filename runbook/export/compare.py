@@ -80,7 +80,7 @@ def compare(
     workloads = {id: read_workload(items[id], Decisions(), content, {}) for id, _ in news}
     for path in paths:
         if not re.fullmatch(r"/[!-~]*", path):
-            raise _build_option_error("--path", "not the path of a URL", "begin it with /, and encode blanks")
+            raise _build_option_error("--path", "not the path of a URL", "begin it with /, and encode spaces")
     for id, index in olds.keys() - news.keys():
         raise _build_option_error("--old", f"port {index} of {id} has no --new", "name both sides")
     for id, index in news:

@@ -252,7 +252,7 @@ def _refuse_ineffective_decisions(apps: Sequence[PlannedApp], decisions: Decisio
     problems = list(_find_unmatched_text_decisions("all_apps", decisions.all_apps, [app.workload for app in apps]))
     attributes = {rule.attribute for app in apps for rule in app.workload.constraints} - {"hostname"}
     for name in sorted(decisions.node_labels.keys() - attributes):
-        hint = did_you_mean(name, sorted(attributes)) or "remove it; `nodes` has the successors of host names"
+        hint = did_you_mean(name, sorted(attributes)) or "remove it; map host names under `nodes`"
         problems.append(Problem(Path(FILE), 0, "node_labels", f"no constraint has the attribute {name}", hint))
     for app in apps:
         place, ingress = f"apps.{app.item.id}", app.decided.ingress
@@ -273,7 +273,7 @@ def _find_unmatched_text_decisions(
     examined = {name for workload in workloads for name in workload.examined}
     for name in sorted({*decided.plain, *decided.secret} - examined):
         hint = did_you_mean(name, sorted(examined)) or "name a variable, label, command, argument or URI"
-        yield Problem(Path(FILE), 0, place, f"{name} is no text that may be secret", hint)
+        yield Problem(Path(FILE), 0, place, f"{name} is not a field that can contain a secret", hint)
     for old in sorted(decided.replace.keys() - {old for workload in workloads for old in workload.replaced}):
         message = f"{old} occurs in no command, argument, variable, label or URI"
         hint = "write the whole name, or remove it; nothing is replaced inside a secret"
@@ -359,5 +359,5 @@ def _sort_by_dependencies(apps: Sequence[PlannedApp]) -> list[PlannedApp]:
         except graphlib.CycleError as error:
             needed, app, *_ = error.args[1]
             app.after.pop(needed).refused(
-                f"closes a circle with {needed.item.id}", "remove one of the dependencies", DEPENDENCY
+                f"forms a dependency cycle with {needed.item.id}", "remove one of the dependencies", DEPENDENCY
             )

@@ -106,7 +106,7 @@ def _compare_secrets_with_last_export(to: Path, result: ExportReport) -> list[st
                 dropped.append(f"{app.id} {secret.content.partition(' of ')[2]}")
     messages = {
         "may stand for another value than in the last export; if you have created it, check it": changed,
-        "had a secret in the last export that is none now; if it is one, decide `secret`": dropped,
+        "no longer has a secret that the last export found; if the value is secret, decide `secret`": dropped,
     }
     return [f"{first(names, 10)}: {message}" for message, names in messages.items() if names]
 

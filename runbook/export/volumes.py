@@ -68,15 +68,16 @@ def _resolve_volume_decisions(workload: Deployable, decided: AppDecisions) -> di
         named = [mount for mount in lasting if mount.path == path]
         if not named:
             raise _build_decision_error(
-                workload, "volumes", f"the app has no lasting volume at {path}", _format_path_hint(lasting)
+                workload,
+                "volumes",
+                f"the app has no host, persistent or external volume at {path}",
+                _format_path_hint(lasting),
             )
         for mount in named:
             if choice == "node" and not has_data(mount):
-                raise _build_decision_error(
-                    workload, "volumes", f"{path} is no path of the host with data", "remove it"
-                )
+                raise _build_decision_error(workload, "volumes", f"{path} is not a host path with data", "remove it")
             if choices.setdefault((mount.kind, mount.source), choice) != choice:
-                message = f"{path} is a second path of a volume that is decided otherwise"
+                message = f"{path} is a volume that has a different decision under another path"
                 raise _build_decision_error(workload, "volumes", message, "name the volume once")
     return choices
 
@@ -116,7 +117,7 @@ def _find_mounts_with_file(workload: Deployable, path: str) -> list[MountedVolum
             holders.append(innermost)
     if not holders:
         hint = "write the path of the file in the container"
-        raise _build_decision_error(workload, "secret_files", f"{path} is in no volume from the host", hint)
+        raise _build_decision_error(workload, "secret_files", f"{path} is not inside a host volume", hint)
     return holders
 
 

@@ -77,7 +77,7 @@ def _build_controller(app: PlannedApp, plan: ExportPlan, services: set[str]) -> 
     """
     workload, pod = app.workload, PodBuilder(app, plan.decisions)
     for at in app.after.values():
-        reason = "no app waits for another; one that ends is started again"
+        reason = "Kubernetes does not wait for dependencies; it restarts an app that exits"
         at.approximated(reason, "make the app retry until its dependencies answer", DETAIL)
     replicas, own = workload.instances.into("replicas"), metadata(app)
     spec: Json = {"replicas": replicas, "selector": {"matchLabels": selector(app)}}

@@ -145,7 +145,7 @@ class DefinitionReader:
         self, at: Cursor, key: str, text: str, spans: Sequence[literals.Span] = (), index: int = 0
     ) -> SecretKey:
         """Add all of `text`, or one of its `spans`, to `secrets`, with a remark in the ledger. Return its reference."""
-        hint = "create the secret; if it is no secret, list the field under `plain`"
+        hint = "create the secret; if it is not a secret, list the field under `plain`"
         at.approximated("a literal secret, replaced by a reference", hint, SECRET)
         start, end = spans[index] if spans else (0, len(text))
         value = text[start:end]
@@ -322,7 +322,7 @@ def _read_virtual_address(name: str, at: Cursor) -> list[VirtualAddress]:
     """
     address, _, number = at.word().rpartition(":")
     if not _VIP.fullmatch(name):
-        at.refused("a port has no labels", "check whether a program reads it from Mesos", NO_EQUIVALENT)
+        at.refused("ports have no labels in the target", "check whether a program reads it from Mesos", NO_EQUIVALENT)
     elif not port_number(number) or not re.fullmatch(r"[\w./-]+", address, re.ASCII):
         at.refused("not NAME:PORT or ADDRESS:PORT", "correct the label", ADDRESS)
     elif re.fullmatch("[0-9.]+", address):
@@ -334,7 +334,7 @@ def _read_virtual_address(name: str, at: Cursor) -> list[VirtualAddress]:
 
 
 def _format_plain_hint(at: Cursor) -> str:
-    return f"if it is no secret, list {at.name} under the app's `plain`"
+    return f"if it is not a secret, list {at.name} under the app's `plain`"
 
 
 def limits(at: Cursor) -> dict[str, Sourced[float | None]]:

@@ -89,7 +89,7 @@ class SourceContent:
             return
         root["id"].mapped("a part of the names of its apps")
         state(root, "version", "versionInfo")
-        without_equivalent(root["enforceRole"], "there are no roles", "use a namespace with a quota", False)
+        without_equivalent(root["enforceRole"], "the target has no roles", "use a namespace with a quota", False)
         for key in _MEMBERS:
             if data.get(key):
                 self.add(data[key], file, (*place, key), id)

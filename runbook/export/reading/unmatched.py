@@ -44,7 +44,7 @@ def resource_roles(at: Cursor, *, has_nodes: bool) -> None:
         return
     anywhere = ["*"], ["*", "slave_public"], ["slave_public", "*"]
     hint = "on Kubernetes, decide the app's `run_on`; under Compose, choose a host that fits"
-    without_equivalent(at, "there are no roles of resources", hint, *anywhere)
+    without_equivalent(at, "the target has no resource roles", hint, *anywhere)
 
 
 def scheduling(at: Cursor, backoff: dict[str, Cursor], *, is_resident: bool) -> None:
@@ -63,13 +63,15 @@ def scheduling(at: Cursor, backoff: dict[str, Cursor], *, is_resident: bool) -> 
 
 def role(at: Cursor) -> None:
     """Record a non-default Mesos role as refused."""
-    without_equivalent(at, "there are no roles", "use a namespace with a quota", "*", "slave_public")
+    without_equivalent(at, "the target has no roles", "use a namespace with a quota", "*", "slave_public")
 
 
 def disk_choice(persistent: Cursor) -> None:
     """Record as refused the fields with which a persistent volume chooses its disk."""
     for name in ("type", "maxSize", "profileName", "constraints"):
-        without_equivalent(persistent[name], "the disk cannot be chosen so", "use a storage class or driver", "root")
+        without_equivalent(
+            persistent[name], "the target cannot choose a disk this way", "use a storage class or driver", "root"
+        )
 
 
 def network_policy(at: Cursor) -> None:

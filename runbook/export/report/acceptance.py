@@ -37,7 +37,7 @@ def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:
                 problems.append(Problem(path, 0, f"{place}.accept", f"the report has no remark on {name}", hint))
     if problems:
         raise ParameterError(problems)
-    messages = {"finds no remark, and can be removed": idle, "cannot close what keeps an app unwritten": refused}
+    messages = {"matches no remark, and can be removed": idle, "cannot close a remark that blocks an app": refused}
     return [f"`accept` {message}: {first(entries, 3)}" for message, entries in messages.items() if entries]
 
 

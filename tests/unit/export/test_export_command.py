@@ -105,7 +105,7 @@ def test_a_bad_source_writes_nothing(data: Any, message: str) -> None:
         ("base_imag: x", "did you mean base_image?"),
         ("apps: {/web: {nam: x}}", "did you mean name?"),
         ("apps: {/wep: {skip: true}}", "did you mean /web?"),
-        ("apps: {/web: {plain: [env.X]}}", "env.X is no text that may be secret"),
+        ("apps: {/web: {plain: [env.X]}}", "env.X is not a field that can contain a secret"),
         ("apps: {/web: {accept: [id]}}", "the report has no remark on id"),
         ("all_apps: {accept: [old-clusters]}", "did you mean old-cluster?"),
         ("all_apps: {service_type: NodePort}", "has no effect on Compose"),

@@ -204,7 +204,7 @@ def test_an_update_with_a_fixed_port_needs_a_spare_node_or_a_stop() -> None:
         ("secret_files: [/logs/key]", "", "is in the volume /logs, which may have other files"),
         ("secret_files: [/certs/key], volumes: {/certs: node}", "", "is in the volume /certs"),
         ("secret_files: [/certs], volumes: {/certs: image}", "", "`volumes` also names /certs"),
-        ("secret_files: [/key]", "", "is in no volume from the host"),
+        ("secret_files: [/key]", "", "is not inside a host volume"),
         ("run_on: []", "", "expected `any` or a list of nodes"),
         ("run_on: worker-1", "", "expected `any` or a list of nodes"),
         ("update: rolling", "", "stop-first"),
@@ -220,7 +220,7 @@ def test_a_wrong_decision_writes_nothing(own: str, general: str, message: str) -
 
 def test_a_decision_without_effect_is_refused() -> None:
     assert "the app becomes a StatefulSet" in attempt(POD, "update: recreate").output
-    assert "/data is no path of the host" in attempt(POD, "volumes: {/data: node}").output
+    assert "/data is not a host path with data" in attempt(POD, "volumes: {/data: node}").output
     for decided in ("update: recreate", "run_on: any"):
         assert "has no effect on Compose" in attempt(web(), decided, target="compose").output
 

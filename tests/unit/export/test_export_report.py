@@ -85,7 +85,7 @@ def test_accepting_everything_changes_no_app_and_publishes_none(target: str) -> 
     output = export(apps, json.dumps({"all_apps": {"accept": [*CAUSES, *fields]}}), target=target)
     assert written() == before
     assert "Ingress" not in before["out/apps/admin.yaml"]
-    assert "cannot close what keeps an app unwritten: no-image" in output
+    assert "cannot close a remark that blocks an app: no-image" in output
     assert all((app["status"] == "ready") == bool(app["file"]) for app in report()["apps"])
 
 
@@ -132,9 +132,9 @@ def test_the_export_of_an_earlier_release_is_repeated(target: str) -> None:
     apps, old_keys = json.loads((EARLIER / "apps.json").read_text()), keys()
     output = export(apps, target=target)
     assert old_keys - keys() <= {("apps", "remarks", "open")}  # it is left out where it is false
-    assert "finds no remark, and can be removed: volumes (apps./web), env.PASSENGER_APP_ENV" in output
+    assert "matches no remark, and can be removed: volumes (apps./web), env.PASSENGER_APP_ENV" in output
     assert "SECRET_CMD_1" in next(line for line in output.splitlines() if "another value" in line)
-    assert "/web env.PASSENGER_APP_ENV: had a secret in the last export" in output
+    assert "/web env.PASSENGER_APP_ENV: no longer has a secret that the last export found" in output
     text = written()["out/apps/web.yaml"]
     assert [word for word in (PASSWORD, "kq7", "Ingress", "3600") if word in text] == ["3600"]
 
