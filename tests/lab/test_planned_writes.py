@@ -38,7 +38,7 @@ def _apply_plan(lab: Lab, ask: Ask, file: Path, directory: Path, *options: str) 
     done = Journal.of(applied).having("active_check", state="done")
     assert {test["text"] for test in done} == {test["text"] for test in planned.having("active_check")}
     for test in done:
-        if test["service"] not in ("rsyslog", "task"):  # these go through SSH
+        if test["service"] not in ("docker", "rsyslog", "task"):  # these go through SSH
             assert any(write.is_declared_by(test) for write in writes), f"no server has logged {test['text']}"
     return writes
 

@@ -194,7 +194,7 @@ class DockerHosts(ChapterWithApps):
         if not self._has_marathon:
             return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
         if self._name != self.APP:
-            return self._prove("Marathon runs a Docker app", self._run_stand_in)
+            return self._prove("Marathon runs a Docker app", self._run_stand_in, also=[temporary.IMAGE_TRIAL])
         return DeployedApp(self.site, app_of(self.site, self.APP), gated=True).run(self.mode, self.members.approval)
 
     @section("5.3 running", "Every instance has its container")
@@ -303,7 +303,7 @@ class DockerHosts(ChapterWithApps):
         if self._name == self.APP:
             app = partial(app_of, self.site, self.APP)
             return self.check(name, lambda: self._unless_left_out(probe(), app), deadline)
-        return self._prove(name, partial(self._probe_stand_in, probe), deadline)
+        return self._prove(name, partial(self._probe_stand_in, probe), deadline, also=[temporary.IMAGE_TRIAL])
 
     def _probe_stand_in(self, probe: Callable[[], CheckOutcome]) -> CheckOutcome:
         running = self._run_stand_in()

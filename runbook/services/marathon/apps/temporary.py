@@ -37,6 +37,8 @@ COMMAND = "/runbook-temporary"
 CONTAINER = "/runbook-temporary-docker"
 """The id of the temporary app of chapter 5."""
 LABELS = {"runbook": "temporary"}
+IMAGE_TRIAL = ActiveCheck("docker", "container", "a short-lived container that tries an image")
+"""What `can_run_clock` starts."""
 REMOVAL = 60.0
 """Seconds that the removal may take."""
 
@@ -82,7 +84,10 @@ def can_run_clock(hosts: Hosts, image: str) -> bool:
     require_fresh_facts()
     if not all(isinstance(answer, Found) for answer in hosts.ask(InspectedImage(image)).values()):
         return False  # `docker run` would pull it, from Docker Hub if its name has no registry
+    IMAGE_TRIAL.begin()
     outputs = hosts.run(f"docker run --rm --entrypoint /bin/sh {quote(image)} -c 'date; sleep 0'")
+    if any(output.error is None for output in outputs.values()):
+        IMAGE_TRIAL.confirm()
     return all(output.ok for output in outputs.values())
 
 

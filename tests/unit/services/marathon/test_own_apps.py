@@ -529,6 +529,8 @@ def test_only_apply_creates_a_temporary_app(cluster: Cluster, mode: str) -> None
     results += [chapter.deploy_app(), chapter.check_containers(), chapter.check_app_output()]
     assert {result.verdict for result in results} == {Verdict.NOT_EVALUATED}
     assert cluster.fake.apps == {}
+    listed = {event["subject"] for event in cluster.recorded("active_check")}
+    assert listed == ({temporary.CONTAINER, temporary.IMAGE_TRIAL.subject} if mode == "plan" else set())
 
 
 def test_summaries_list_the_temporary_app_only_while_its_drill_is_due(cluster: Cluster) -> None:
