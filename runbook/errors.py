@@ -15,8 +15,6 @@ from typing import Any, Self
 
 MAY_HAVE_CHANGED = "the change may have been made"
 """Ends the summary of a step whose script was cut off."""
-IF_LOST = "if it is lost for good"
-"""Marks a hint that is written for a dead host. A summary drops the other hints of failures that follow from one."""
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
 RUN_AGAIN = "fix the errors above, then run again; completed steps are skipped"
 HINT = "\n  hint: "
@@ -43,9 +41,13 @@ class RunbookError(Exception):
     """Base class of all named errors.
 
     `message` states what is wrong and where, the optional `hint` what to do about it. `str()` returns both.
+    `blamed` names the hosts whose trouble is its whole cause, as in `CheckOutcome`.
+    `keeps_hint` is True if a diagnosis must not replace the hint, such as the way on after a rollback.
     """
 
     parts = ErrorParts()
+    blamed: tuple[str, ...] = ()
+    keeps_hint = False
 
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message, hint)
@@ -58,6 +60,11 @@ class RunbookError(Exception):
     def with_parts(self, *recorded: str, **parts: Any) -> Self:
         """Add to `parts`, and return the error."""
         self.parts = replace(self.parts, recorded=(*self.parts.recorded, *recorded), **parts)
+        return self
+
+    def blaming(self, *hosts: str) -> Self:
+        """Set `blamed`, and return the error."""
+        self.blamed = hosts
         return self
 
     def _render_traceback_(self) -> list[str]:
@@ -78,11 +85,9 @@ class ResultError(RunbookError):
     """An error that carries a result: `result` holds what the call did before it failed, and notebooks show it.
 
     `displayed` is True once the notebook shows the result, so that it is not repeated with the message.
-    `keeps_hint` is True if a diagnosis must not replace the hint, such as the way on after a rollback.
     """
 
     displayed = False
-    keeps_hint = False
 
     def __init__(self, message: str, hint: str | None = None, *, result: object = None) -> None:
         super().__init__(message, hint)
@@ -93,7 +98,7 @@ class ResultError(RunbookError):
         hint = None if self.keeps_hint else hint
         error = type(self)(f"{self.message}\n{diagnosis}", hint or self.hint, result=self.result)
         error.parts = replace(self.parts, diagnosis=diagnosis)
-        return error
+        return error.blaming(*self.blamed)
 
 
 # parameters and secrets

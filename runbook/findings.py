@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from itertools import takewhile
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 NO_ACCESS_ID = "runbook.no-access"
 """The id of the finding that this machine could not ask a host or a service."""
+DEAD_HOST_ID = "host.unreachable"
+"""The id of the finding that a host is off, frozen or cut off."""
 
 
 class Severity(StrEnum):
@@ -39,6 +41,26 @@ class Severity(StrEnum):
     def symbol(self) -> str:
         """The symbol of the severity in tables."""
         return MARKS[self].symbol
+
+
+class ApplyCommand(str):
+    """The next command that applies a `chapter` to one `host`, or else to all: a string that keeps its parts.
+
+    `site` is the parameter file as a word of the shell. In a `KnownCause`, chapter and host may be `{names}`.
+    """
+
+    chapter: str
+    host: str
+    site: str
+
+    def __new__(cls, chapter: int | str, host: str = "", site: str = "SITE") -> Self:
+        selection = f" --hosts {host}" if host else ""
+        command = super().__new__(cls, f"runbook apply {site} --chapters {chapter}{selection}")
+        command.chapter, command.host, command.site = str(chapter), host, site
+        return command
+
+    def __reduce__(self) -> tuple[type[Self], tuple[str, str, str]]:
+        return type(self), (self.chapter, self.host, self.site)
 
 
 @dataclass(frozen=True)
@@ -71,6 +93,11 @@ class Finding:
         names = {item.name for item in fields(cls)} - {"involves", "items"}
         values = {name: value for name, value in row.items() if name in names}
         return cls(**{**values, "severity": Severity(row.get("severity", Severity.PROBLEM))})
+
+    @property
+    def offered_chapter(self) -> str:
+        """The chapter that `command` applies; empty if it is no `ApplyCommand`."""
+        return self.command.chapter if isinstance(self.command, ApplyCommand) else ""
 
     @property
     def marked_cause(self) -> str:
@@ -145,6 +172,12 @@ class ComparedFinding(Finding):
 
 
 FindingT = TypeVar("FindingT", bound=Finding)
+
+
+def list_blamed(findings: Iterable[Finding], hosts: Container[str]) -> tuple[str, ...]:
+    """Return the subjects of the findings if each is one of the `hosts`, and otherwise none (`CheckOutcome.blamed`)."""
+    subjects = tuple(finding.subject for finding in findings)
+    return subjects if all(subject in hosts for subject in subjects) else ()
 
 
 def by_cause(findings: Iterable[FindingT]) -> list[list[FindingT]]:

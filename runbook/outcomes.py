@@ -95,6 +95,13 @@ def is_omitted(event: Mapping[str, Any]) -> bool:
     return bool(event["event"] == "step" and event["status"] == Status.SKIPPED)
 
 
+def list_blamed(event: Mapping[str, Any]) -> list[str]:
+    """Return the hosts that a failed step or check blames. A step that names none blames its own host or service."""
+    if "blamed" not in event and event["event"] == "step":
+        return [event["host"]]
+    return list(event.get("blamed", ()))
+
+
 def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
     """Return what a `step` or `check` event found or changed; `ok` if nothing, and for other events.
 

@@ -6,7 +6,8 @@ An adapter is loaded when it is used. It stands in for a name whose successor di
 in the module of its subject, such as `mesos` or `steps`. `removed` lists the names without a successor.
 
 Today's code refers to this package only where it must take part: `site` keeps lookups in a `Site` working; `records`,
-`locks` and `checkout` deal with files of earlier releases; `chapter` and `sections` keep the old names in a `Chapter`.
+`old_blame`, `locks` and `checkout` deal with files of earlier releases; `chapter` and `sections` keep the old names in
+a `Chapter`.
 """
 
 from __future__ import annotations

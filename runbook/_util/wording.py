@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from runbook._util.numbering import is_chapter_number
 
@@ -75,14 +74,3 @@ def chapter_name(number: str, title: str) -> str:
 def chapter_ending(number: str, title: str, outcome: str) -> str:
     """Return `chapter 6 MySQL: changed`; for an operation, `backup changed`."""
     return f"{chapter_name(number, title)}: {outcome}" if is_chapter_number(number) else f"{number} {outcome}"
-
-
-def mentions(text: str, names: Collection[str]) -> bool:
-    """Return whether a text has one of these host names or addresses as a whole word: `node1` is not in `node10`."""
-    return any(word in names for word in re.findall(r"\w+(?:[-.]\w+)*", text))
-
-
-def list_subjects(text: str) -> set[str]:
-    """Return the names before the colons of a list of problems, such as `node1, node2: stopped; node3: no answer`."""
-    lists = re.findall(r"(?:^|; )([\w.-]+(?:, [\w.-]+)*): ", text, re.MULTILINE)
-    return {name for names in lists for name in names.split(", ")}

@@ -9,7 +9,7 @@ from dataclasses import KW_ONLY, dataclass
 from enum import Enum, IntEnum, auto
 
 from runbook.causes.areas import Area
-from runbook.findings import Finding, Severity
+from runbook.findings import ApplyCommand, Finding, Severity
 from runbook.secrets import mask
 
 EVIDENCE = 1000
@@ -47,7 +47,8 @@ class KnownCause:
     id: `SUBJECT.WHAT`, such as `docker.hung`. Users' scripts match it, so it never changes.
     cause: what is wrong, in the same words wherever it occurs.
     hint: the way out, with any harm that it can do.
-    command, on_host: the next command, for the workstation or for a host; at most one of them.
+    command, on_host: the next command, for the workstation or for a host; at most one of them. An apply is an
+        `ApplyCommand`.
     source: where the trouble is documented, or with which program it was provoked.
     pattern: matches the log lines that reveal it, of which `at_least` must occur.
     is_planned: an outage that is only a warning because it is intended. It explains what a problem would.
@@ -87,7 +88,10 @@ class KnownCause:
         the values are quoted, and a list becomes several words. Raises KeyError if a value is missing.
         """
         values = {"host": subject, **values}
-        command = (self.command or self.on_host).format_map({name: _words(value) for name, value in values.items()})
+        words = {name: _words(value) for name, value in values.items()}
+        command = (self.command or self.on_host).format_map(words)
+        if isinstance(self.command, ApplyCommand):
+            command = ApplyCommand(self.command.chapter.format_map(words), self.command.host.format_map(words))
         return Finding(
             subject,
             self.cause,

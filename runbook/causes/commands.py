@@ -34,7 +34,9 @@ def without_systemd(text: str) -> str:
 
 def for_platform(finding: Finding, host: HostFacts) -> Finding:
     """Return a finding with the commands that its host has. The host is asked only if that makes a difference."""
-    adapted = replace(finding, hint=without_systemd(finding.hint), command=without_systemd(finding.command))
+    adapted = replace(finding, hint=without_systemd(finding.hint))
+    if not finding.offered_chapter:
+        adapted = replace(adapted, command=without_systemd(finding.command))
     if adapted == finding:
         return finding
     platform = host[Platform()]

@@ -21,7 +21,7 @@ from runbook.causes.roots import PlacedFinding, with_consequences
 from runbook.causes.rule import CannotTell, Rule
 from runbook.errors import RunbookError
 from runbook.facts.cache import cache
-from runbook.findings import Finding, Findings, Severity
+from runbook.findings import ApplyCommand, Finding, Findings, Severity
 from runbook.remote.ssh import silence
 from runbook.site import Role, Site
 from runbook.views.headroom import Gauge
@@ -295,7 +295,10 @@ def for_site(finding: Finding, site: Site) -> Finding:
     def filled(text: str) -> str:
         return re.sub(r"(?<= )SITE\b", lambda _: shlex.quote(str(site.file)), text)
 
-    return replace(finding, hint=filled(finding.hint), command=filled(finding.command))
+    command = filled(finding.command)
+    if isinstance(finding.command, ApplyCommand):
+        command = ApplyCommand(finding.command.chapter, finding.command.host, shlex.quote(str(site.file)))
+    return replace(finding, hint=filled(finding.hint), command=command)
 
 
 def _with_gauge(finding: Finding, gauge: Gauge) -> Finding:
@@ -307,11 +310,10 @@ def _with_gauge(finding: Finding, gauge: Gauge) -> Finding:
 
 def _unless_refused(cluster: ClusterReading, finding: Finding) -> Finding:
     """Let the guard of a chapter judge an apply that a finding offers, whichever rule has yielded it."""
-    offer = re.fullmatch(r"runbook apply SITE --chapters (\d+)(?: --hosts (\S+))?", finding.command)
-    if offer is None or offer[1] not in chapter_guards():
+    offer = finding.command
+    if not isinstance(offer, ApplyCommand) or offer.chapter not in chapter_guards():
         return finding
-    chapter, host = offer.groups()
-    return chapter_guards()[chapter](cluster, finding, host or finding.subject, host is not None)
+    return chapter_guards()[offer.chapter](cluster, finding, offer.host or finding.subject, bool(offer.host))
 
 
 def _applies(rule: Rule, place: str | None, roles: Collection[Role]) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 
 from runbook.errors import RunbookError
-from runbook.findings import Findings
+from runbook.findings import Finding, Findings
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.remote.modes import Status
@@ -25,7 +25,7 @@ def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistor
     diagnosis = parts.diagnosis or getattr(error, "result", None)
     if isinstance(diagnosis, Findings):
         passages.insert(0, str(diagnosis))
-        findings = [{**asdict(finding), "involves": list(finding.involves)} for finding in diagnosis]
+        findings = list(map(_as_row, diagnosis))
     optional = {
         "hint": error.hint,
         "gate": parts.gate,
@@ -35,6 +35,13 @@ def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistor
         "parameters": _parameters(error, site, sections),
     }
     return {"message": _without(error.message, passages), **{name: value for name, value in optional.items() if value}}
+
+
+def _as_row(finding: Finding) -> Entry:
+    row = {**asdict(finding), "involves": list(finding.involves)}
+    if finding.offered_chapter:
+        row["offered_chapter"] = finding.offered_chapter
+    return row
 
 
 def _without(message: str, passages: Iterable[str]) -> str:

@@ -35,7 +35,7 @@ from runbook.events import emit, emit_progress
 from runbook.facts.cache import cache
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
-from runbook.remote.ssh.silence import blames_only_silent_hosts
+from runbook.remote.ssh.silence import are_all_silent
 from runbook.secrets import redact
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd
@@ -65,6 +65,10 @@ class CheckOutcome:
     blocks: True if no apply can make the claim hold, so that it fails a plan too.
     left_to_chapter: True if an apply of the chapter removes this obstacle itself, by earlier steps or at a gate.
     routine: True if no such run tries the claim, so that the terminal need not give the reason.
+    blamed: the names of the hosts whose trouble is the whole cause of the failure. If all of them are dead, a verify
+        does not wait, and the summary lists the check under them. Leave it empty if any part of the failure lies
+        elsewhere, as with a lost quorum.
+    keeps_hint: True if `hint` is written for a dead host, so that the summary shows it there too.
     """
 
     holds: bool
@@ -78,6 +82,8 @@ class CheckOutcome:
     blocks: bool = field(default=False, kw_only=True)
     left_to_chapter: bool = field(default=False, kw_only=True, compare=False)
     routine: bool = field(default=False, kw_only=True, compare=False)
+    blamed: tuple[str, ...] = field(default=(), kw_only=True, compare=False)
+    keeps_hint: bool = field(default=False, kw_only=True, compare=False)
 
     @classmethod
     def not_evaluated(cls, text: str, *, routine: bool = False) -> CheckOutcome:
@@ -97,7 +103,12 @@ class CheckOutcome:
         """Return the outcome of a claim whose evaluation raised `error`."""
         evaluated = not isinstance(error, NOT_ANSWERING)
         blocks = isinstance(error, HostUnreachable | BecomeFailed)
-        return cls(False, error.message, hint=error.hint, evaluated=evaluated, blocks=blocks)
+        outcome = cls(False, error.message, hint=error.hint, evaluated=evaluated, blocks=blocks)
+        return replace(outcome, blamed=error.blamed, keeps_hint=error.keeps_hint)
+
+    def blaming(self, *hosts: str) -> CheckOutcome:
+        """Return this outcome with these hosts as `blamed`, each once."""
+        return replace(self, blamed=tuple(dict.fromkeys(hosts)))
 
 
 @dataclass(frozen=True)
@@ -229,6 +240,10 @@ def _record_check(result: CheckResult, mode: Mode) -> None:
         rare["blocks"] = True
     if outcome.routine:
         rare["routine"] = True
+    if outcome.blamed and not outcome.holds:
+        rare["blamed"] = list(outcome.blamed)
+    if outcome.keeps_hint and not outcome.holds:
+        rare["keeps_hint"] = True
     emit(
         event="check",
         name=result.name,
@@ -243,22 +258,17 @@ def _record_check(result: CheckResult, mode: Mode) -> None:
 
 
 def _evaluate_final_if_silent(probe: Callable[[], CheckOutcome]) -> CheckOutcome:
-    """Evaluate a claim once. If it fails and its text names a silent host, mark the outcome as final."""
+    """Evaluate a claim once. If it fails and blames silent hosts alone, mark the outcome as final."""
     outcome = _evaluate_catching(probe)
-    if _blames_silent_host(outcome):
+    if not outcome.holds and are_all_silent(outcome.blamed):
         return replace(outcome, final=True)
     return outcome
-
-
-def _blames_silent_host(outcome: CheckOutcome) -> bool:
-    """Return whether a claim has failed with a text that blames silent hosts alone."""
-    return not outcome.holds and blames_only_silent_hosts(outcome.text)
 
 
 def unmet(claim: str, outcome: CheckOutcome, seconds: float = 0.0) -> CheckFailed:
     """Return the error for a claim that does not hold. It begins with the fact, not with the claim."""
     waited = f" after {seconds:.0f} s" if seconds >= 1 else ""
-    return CheckFailed(f"{outcome.text}; this does not hold{waited}: {claim}", outcome.hint)
+    return CheckFailed(f"{outcome.text}; this does not hold{waited}: {claim}", outcome.hint).blaming(*outcome.blamed)
 
 
 def require(preconditions: Iterable[Precondition]) -> bool:
@@ -313,7 +323,7 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     started = time.monotonic()
 
     def needs_no_fresh_facts(outcome: CheckOutcome) -> bool:
-        return outcome.holds or not outcome.allowed or _blames_silent_host(outcome)
+        return outcome.holds or not outcome.allowed or are_all_silent(outcome.blamed)
 
     def evaluate() -> CheckOutcome:
         return cache.confirmed(partial(_evaluate_catching, probe), needs_no_fresh_facts)

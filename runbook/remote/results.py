@@ -38,6 +38,7 @@ class StepResult:
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
     `executions`: the scripts and requests of its change. They have events of their own.
     `machines`: if `host` is a service, the machines that the step concerns, such as the slave of a drain.
+    `blamed`: if `host` is a service, the hosts that its failure blames (`CheckOutcome`).
     `values`: of a step that is `ok`, the few values that the host has, masked. They are not recorded.
     """
 
@@ -55,6 +56,7 @@ class StepResult:
     output: str = field(default="", kw_only=True, repr=False, compare=False)
     attempted: str = field(default="", kw_only=True, repr=False, compare=False)
     machines: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
+    blamed: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
     executions: Sequence[Execution] = field(default=(), kw_only=True, repr=False, compare=False)
     values: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
 
@@ -78,6 +80,7 @@ class StepResult:
             masked = replace(masked, output=mask_message(self.output), attempted=masked_diff(self.attempted))
         optional = {
             "machines": list(self.machines),
+            "blamed": list(self.blamed),
             "files": self.files,
             "lists_tasks": self.lists_tasks,
             "lacks_room": self.lacks_room,

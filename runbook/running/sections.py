@@ -11,21 +11,20 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 
 from IPython.display import display
 
 from runbook import events, outcomes
-from runbook._util.wording import mentions
 from runbook.errors import DriftFound, RecordError, RunbookError
 from runbook.facts.cache import cache
 from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
 from runbook.records.history import SectionHistory, last_runs
 from runbook.remote.modes import Mode
-from runbook.remote.ssh.silence import blames_only_silent_hosts
+from runbook.remote.ssh.silence import are_all_silent
 from runbook.running.protocol import Runnable
 
 
@@ -141,14 +140,10 @@ def _name_own_cell(section: SectionHistory) -> str:
     return f'your cell with the step "{label}"'
 
 
-def fails_only_for_silent_hosts(section: SectionHistory, living: Collection[str] = ()) -> bool:
-    """Return whether steps or checks have failed, and each of them is on a silent host or names one.
-
-    None may have an address among `living`, as a connection string does: those hosts have not answered either.
-    """
+def fails_only_for_silent_hosts(section: SectionHistory) -> bool:
+    """Return whether steps or checks have failed, and each of them blames silent hosts alone."""
     failed = [e for e in (*section.steps, *section.checks) if outcomes.of_event(e, section.mode) is Outcome.FAILED]
-    texts = [event.get("host") or event.get("evidence", "") for event in failed]
-    return bool(texts) and all(blames_only_silent_hosts(text) and not mentions(text, living) for text in texts)
+    return bool(failed) and all(are_all_silent(outcomes.list_blamed(event)) for event in failed)
 
 
 def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: object) -> None:

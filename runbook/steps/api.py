@@ -214,13 +214,23 @@ class _Attempt(Generic[Client, State]):
     def record_failure(self, error: RunbookError) -> ApplyResult:
         status = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
         if not self._change:
-            return self.record(status, str(error))
-        return self.record(status, f"{self._change.summary}: {error}", self._change.diff)
+            return self.record(status, str(error), blamed=error.blamed)
+        return self.record(status, f"{self._change.summary}: {error}", self._change.diff, blamed=error.blamed)
 
-    def record(self, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
+    def record(
+        self,
+        status: Status,
+        summary: str = "",
+        diff: str = "",
+        *,
+        uncertain: bool = False,
+        blamed: tuple[str, ...] = (),
+    ) -> ApplyResult:
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
-        result = replace(result, machines=self._step.machines, executions=tuple(self._requests.executions))
+        result = replace(
+            result, machines=self._step.machines, executions=tuple(self._requests.executions), blamed=blamed
+        )
         if self._mode is Mode.PLAN and self._change:
             result = replace(result, files=_marks(self._step, self._change), lacks_room=self._change.lacks_room)
         return ApplyResult(self._step.label, self._mode, (result.record(),))

@@ -339,5 +339,5 @@ def _answering(hosts: Hosts) -> CheckOutcome:
             hint = output.error.hint or "repair it"
             if type(output.error) is HostUnreachable:  # every subclass follows an answer of the host or its gateway
                 hint += f"; if it leaves the site and is switched off for good, add -p lost={name}"
-            return CheckOutcome(False, f"{name}: {output.error.message}", hint=hint)
+            return CheckOutcome(False, f"{name}: {output.error.message}", hint=hint).blaming(name)
     return CheckOutcome(True, f"{len(hosts)} answer")

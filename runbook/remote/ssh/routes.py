@@ -133,6 +133,14 @@ def through_ssh(address: str) -> bool:
     return _table.entrance(address, _table.sites) is not None
 
 
+def name_hosts(*addresses: str) -> tuple[str, ...]:
+    """Return the names of the hosts at these addresses, for `blamed`; none if one of them belongs to no site in use."""
+    hosts = _table.sites.hosts
+    if not all(address in hosts for address in addresses):
+        return ()
+    return tuple(hosts[address][0].name for address in addresses)
+
+
 def route_note(address: str) -> str:
     """Return ` (through SSH)` or nothing, for evidence that would otherwise suggest a route from this machine."""
     return " (through SSH)" if through_ssh(address) else ""

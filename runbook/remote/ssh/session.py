@@ -147,7 +147,11 @@ class SshSession:
         with self._lock:
             if self._is_connected:
                 return
-            self._connection = self._open_unless_silent(limit)
+            try:
+                self._connection = self._open_unless_silent(limit)
+            except HostUnreachable as error:
+                error.blaming(self.name)
+                raise
             self._was_reached = True
             self.logged_in_at = time.monotonic()
 

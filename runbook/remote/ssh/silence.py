@@ -23,7 +23,7 @@ from pathlib import Path
 
 from runbook._util.concurrency import poll
 from runbook._util.hashing import sha256
-from runbook._util.wording import duration, first, list_subjects, mentions
+from runbook._util.wording import duration, first
 from runbook.errors import HostUnreachable
 from runbook.events import Note, emit_note, emit_progress
 
@@ -116,6 +116,11 @@ def list_silent_hosts() -> set[str]:
     return {silence.host for silence in _read_all()}
 
 
+def are_all_silent(hosts: Collection[str]) -> bool:
+    """Return whether `hosts` names any host, and each of them has a silence."""
+    return bool(hosts) and list_silent_hosts().issuperset(hosts)
+
+
 def repeat_after_outages(attempt: Callable[[], Collection[str]], reason: str) -> None:
     """Call `attempt`, which returns the hosts that it could not reach. Call it again when one of them answers.
 
@@ -141,12 +146,6 @@ def _await_return(hosts: Collection[str], reason: str) -> None:
         text = f"waiting up to {duration(seconds)} for an answer from {first(sorted(silent), 6)}: {reason}"
         emit_note(Note.warning(text))
         poll(list_silent_hosts, until=silent.isdisjoint, seconds=seconds, waiting=lambda _: emit_progress(text))
-
-
-def blames_only_silent_hosts(text: str) -> bool:
-    """Return whether a text, such as the evidence of a check, names a silent host, and lists no problem of another."""
-    names = {name for silence in _read_all() for name in (silence.host, silence.address)}
-    return mentions(text, names) and list_subjects(text) <= names
 
 
 def _read_all() -> list[Silence]:

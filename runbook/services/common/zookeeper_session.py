@@ -35,13 +35,15 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
     errors = connection_errors(members, ANSWER_TIMEOUT)
     listening = [member for member, error in errors.items() if error is None]
     if not listening:  # kazoo would try until its time-out
+        blamed = routes.name_hosts(members.rpartition(":")[0]) if len(errors) == 1 else ()
         for failure in errors.values():
             if isinstance(failure, TunnelFailed):
-                raise type(failure)(f"{ensemble}: {failure.message}", failure.hint)
+                raise type(failure)(f"{ensemble}: {failure.message}", failure.hint).blaming(*blamed)
         for member, failure in errors.items():
             if not isinstance(failure, ConnectionRefusedError):
                 message = f"{ensemble}: no member can be reached ({member}: {failure})"
-                raise NotReady(message, "check that the hosts are up, and that no firewall blocks this port")
+                hint = "check that the hosts are up, and that no firewall blocks this port"
+                raise NotReady(message, hint).blaming(*blamed)
         raise NotReady(f"{ensemble}: no member listens", hint)
     identities = {("digest", digest.reveal()) for digest in digests}
     client = KazooClient(members, timeout=timeout, logger=LOG, first=listening, auth_data=identities)

@@ -144,7 +144,8 @@ class DockerSnapshot:
     def _since_snapshot(self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]) -> CheckOutcome:
         before = self.daemons[host.name]
         if now.pid is None or not now.version:
-            return CheckOutcome(False, f"Docker on {host.name} does not answer{now.problem and f': {now.problem}'}")
+            text = f"Docker on {host.name} does not answer{now.problem and f': {now.problem}'}"
+            return CheckOutcome(False, text).blaming(host.name)
         if now.pid == before.pid:
             return CheckOutcome(
                 True, f"Docker on {host.name} answers, and has run without a restart since this call began"
@@ -226,7 +227,10 @@ def in_containers(instances: int, tasks: Sequence[MarathonTask], containers: Seq
     rows = [(task.id, task.host, task.state, flag_cell(task not in lost, "✓", "✗ none")) for task in tasks]
     table = pd.DataFrame(rows, columns=["task", "host", "state", "container"], dtype=object)
     hint = "rerun the cell that deploys the app, or see the findings below"
-    return CheckOutcome(up == instances == len(tasks), text, table, hint, evaluated=bool(tasks))
+    outcome = CheckOutcome(up == instances == len(tasks), text, table, hint, evaluated=bool(tasks))
+    if up + len(lost) == instances == len(tasks):  # nothing else is wrong
+        return outcome.blaming(*(task.host for task in lost))
+    return outcome
 
 
 def print_time(instances: int, logs: Mapping[ContainerRecord, str], tasks: Sequence[MarathonTask] = ()) -> CheckOutcome:
@@ -244,4 +248,7 @@ def print_time(instances: int, logs: Mapping[ContainerRecord, str], tasks: Seque
     unread = sorted({task.host for task in tasks if task.id not in read})
     if unread and not holds:
         text += f"; no log from {', '.join(unread)}"
-    return CheckOutcome(holds, text, logs_frame(logs), "read the whole log: docker logs ID", evaluated=bool(logs))
+    outcome = CheckOutcome(holds, text, logs_frame(logs), "read the whole log: docker logs ID", evaluated=bool(logs))
+    if len(tasks) >= instances and not silent:  # nothing else is wrong
+        return outcome.blaming(*unread)
+    return outcome

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from runbook.causes import Kind, KnownCause
+from runbook.findings import ApplyCommand
 from runbook.services.mesos.log_lines import DESTROYED
 
 _RECORDED = "recorded from Mesos 0.28.0"
@@ -15,7 +16,7 @@ STATUS = "runbook status SITE"
 
 def apply(chapters: int | str) -> str:
     """Return the command that applies chapters to the host of a finding."""
-    return f"runbook apply SITE --chapters {chapters} --hosts {{host}}"
+    return ApplyCommand(chapters, "{host}")
 
 
 LOOPBACK = KnownCause(

@@ -12,7 +12,7 @@ from runbook.causes.areas import with_needs
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError
 from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, CheckResult, check
 from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
@@ -254,6 +254,8 @@ class MySql(ChapterWithApps):
             try:
                 answers.append(ClientAnswer(name, way, account.user, ask(place, account)))
             except RunbookError as error:
+                if isinstance(error, NOT_ANSWERING):
+                    error.blaming(place.host)
                 answers.append(ClientAnswer(name, way, account.user, error))
         return answers
 

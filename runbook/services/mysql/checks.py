@@ -129,7 +129,7 @@ def placed(site: Site, place: Placement, host: DataHost, *, has_health_check: bo
         text = f"the task runs on {place.host}, but its data is on {name}"
         return CheckOutcome(False, text, hint="deploy it with its constraint (section 6.2)")
     if host.problem is not None:
-        return CheckOutcome.of_error(host.problem)
+        return CheckOutcome.of_error(host.problem).blaming(name)
     container = host.of_task(place.task)
     ports = ", ".join(f"{port}->{site.mysql.container_port}" for port in container.ports)
     row = {
@@ -266,7 +266,10 @@ def _failed_clients(errors: Mapping[str, RunbookError], asked: int, table: pd.Da
     hint = next((error.hint for error in errors.values() if error.hint), None)
     silent = [error for error in errors.values() if isinstance(error, NOT_ANSWERING)]
     refused = any(isinstance(error, LoginRefused) for error in errors.values())
-    return CheckOutcome(False, text, table, hint, final=refused, evaluated=len(silent) < asked)
+    outcome = CheckOutcome(False, text, table, hint, final=refused, evaluated=len(silent) < asked)
+    if all(error.blamed for error in errors.values()):
+        return outcome.blaming(*(host for error in errors.values() for host in error.blamed))
+    return outcome
 
 
 # whether the data outlives its container

@@ -64,7 +64,8 @@ class DeployedMySql(DeployedApp):
         for name in password_variables(self.site.mysql):
             if host.value(PathStatus(f"{directory}/{name}")) is None:
                 hint = "set improvements.mysql_password_files to false, or remove `read_only` of the host"
-                return CheckOutcome(False, f"{host.name}: {directory}/{name} is missing", hint=hint, final=True)
+                text = f"{host.name}: {directory}/{name} is missing"
+                return CheckOutcome(False, text, hint=hint, final=True).blaming(host.name)
         return CheckOutcome(True, f"they are in {directory}")
 
     def _gate_creation(self, change: Change) -> Change:

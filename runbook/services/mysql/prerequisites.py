@@ -11,12 +11,12 @@ Sources: the document's 6.3; offers and flags of Mesos 0.28.0; MySQL's documenta
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 import pandas as pd
 
-from runbook.errors import IF_LOST, RunbookError, ServiceError
+from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
@@ -169,7 +169,10 @@ class Prerequisites:
         if self.host.image:  # the version of an image is known only once 6.1 has loaded it
             lasting.add("version")
         blocks = any(finding.subject in lasting for finding in problems)
-        return CheckOutcome(False, text, table, hint, final=final, blocks=blocks)
+        outcome = CheckOutcome(False, text, table, hint, final=final, blocks=blocks)
+        if all(finding.subject == _SLAVE for finding in problems) and self.host.problem:
+            return outcome.blaming(self._host_name)
+        return outcome
 
     def _not_evaluated(self, unknown: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
         # An error that covers several instances is long: keep only its beginning, which names the service.
@@ -179,7 +182,14 @@ class Prerequisites:
         text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why)})"
         hints = [error.hint for error in self.errors] + [finding.hint for finding in unknown]
         hint = next(filter(None, hints), "run the chapters before this one")
-        return CheckOutcome(False, text, table, hint, evaluated=False)
+        outcome = CheckOutcome(False, text, table, hint, evaluated=False)
+        if self.slaves is None or self.apps is None:
+            return outcome
+        if self.host.problem:
+            return outcome.blaming(self._host_name)
+        if [finding.subject for finding in unknown] == ["the data stays"]:
+            return replace(outcome, keeps_hint=True).blaming(*self._silent_hosts())
+        return outcome
 
     # one method per prerequisite
 
@@ -301,7 +311,7 @@ class Prerequisites:
             )
         settled = deployed is not None and before == after and has_data
         if not settled and (silent := ", ".join(self._silent_hosts())):
-            hint = f"start {silent}; {IF_LOST}, remove it from the parameters (change_members)"
+            hint = f"start {silent}; if it is lost for good, remove it from the parameters (change_members)"
             return Severity.UNKNOWN, f"unknown: {silent} does not answer, and may have the data", hint
         if before != after:
             text = f"the server moves from {before or 'the data inside its container'} to the data at {after}"

@@ -14,7 +14,7 @@ that member. A host is `host.unreachable` only if none of its daemons answers, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -24,7 +24,7 @@ from runbook._util.wording import first
 from runbook.causes import ClusterReading, question
 from runbook.causes.diagnosis import Diagnosis, find_causes
 from runbook.causes.reading import PATIENCE
-from runbook.findings import Severity
+from runbook.findings import DEAD_HOST_ID, Severity
 from runbook.remote.ssh import time_limits
 from runbook.services.overview.parts import NAMED as NAMED
 from runbook.services.overview.parts import WELL as WELL
@@ -87,7 +87,7 @@ class ClusterStatus:
                 from runbook.services.overview.changed import compare_unwell  # it imports the steps of all chapters
 
                 status = replace(status, comparisons=tuple(compare_unwell(cluster, status.parts, diagnosis)))
-            parts = _doubt_rows_of_dead_hosts(status.parts, diagnosis, site, list_task_hosts(cluster))
+            parts = _doubt_rows_of_dead_hosts(status.parts, diagnosis, cluster)
             return replace(status, parts=parts, diagnosis=diagnosis)
 
     @property
@@ -135,19 +135,19 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
 
 
 def _doubt_rows_of_dead_hosts(
-    parts: tuple[PartStatus, ...], diagnosis: Diagnosis, site: Site, task_hosts: Collection[str]
+    parts: tuple[PartStatus, ...], diagnosis: Diagnosis, cluster: ClusterReading
 ) -> tuple[PartStatus, ...]:
     """Take the ✓ from each row that counts a dead host as working, or could not check it.
 
-    Mesos still lists its slave for a while. Marathon may list its tasks (`task_hosts`) for longer, as after a failover.
+    Mesos still lists its slave for a while. Marathon may list its tasks for longer, as after a failover.
     """
-    from runbook.services.overview.rules.access import UNREACHABLE
-
-    dead = [root.subject for root in diagnosis.roots if root.id == UNREACHABLE.id]
+    dead = [root.subject for root in diagnosis.roots if root.id == DEAD_HOST_ID]
+    if not dead:
+        return parts
     included = {
         "slaves": next((part.members for part in parts if part.part == "slaves"), {}),
-        "apps": task_hosts,
-        "registry": [host.name for host in site.having("docker")],
+        "apps": list_task_hosts(cluster),
+        "registry": [host.name for host in cluster.site.having("docker")],
     }
 
     def doubt(part: PartStatus) -> PartStatus:

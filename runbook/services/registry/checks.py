@@ -79,7 +79,7 @@ def trusted(site: Site, trusts: Mapping[str, Trust], ca: bytes) -> CheckOutcome:
         trust.table(site, trusts, ca).cells,
         "run section 7.2 in mode apply" if wrong else None,
         evaluated=any(own.installed for own in trusts.values()),
-    )
+    ).blaming(*(host for host, (good, _) in judged.items() if not good))
 
 
 def _parse_start(started_at: str) -> Cell:
@@ -94,7 +94,8 @@ def container_up(report: ContainerReport) -> CheckOutcome:
     """Check that the registry's container is running."""
     if report.problem:
         hint = report.hint or "run section 7.3"
-        return CheckOutcome(False, f"{report.host.name}: {report.problem}", hint=hint, evaluated=report.missing)
+        text = f"{report.host.name}: {report.problem}"
+        return CheckOutcome(False, text, hint=hint, evaluated=report.missing).blaming(report.host.name)
     inspected = report.inspected
     ports = ", ".join(
         f"{binding['HostPort']}->{inside}"
@@ -138,7 +139,8 @@ def reached(hosts: Hosts) -> CheckOutcome:
     script = _docker_commands(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
     rows, failed, hints, evaluated = [], [], dict[str, None](), False
     hint: str | None
-    for host, output in hosts.having("docker").run(script, deadline=DEADLINE).items():
+    outputs = hosts.having("docker").run(script, deadline=DEADLINE)
+    for host, output in outputs.items():
         commands = _commands(output)
         evaluated = evaluated or bool(commands)
         if not commands:
@@ -156,7 +158,8 @@ def reached(hosts: Hosts) -> CheckOutcome:
         text = f"Docker on {', '.join(failed)} does not reach {address}"
     else:
         text = f"{plural(len(rows), 'host')} got the expected answer: the test image does not exist"
-    return CheckOutcome(not failed, text, table, "; ".join(hints) or None, evaluated=evaluated)
+    blamed = failed if all(outputs[host].error for host in failed) else []  # a failed pull may be the registry's fault
+    return CheckOutcome(not failed, text, table, "; ".join(hints) or None, evaluated=evaluated).blaming(*blamed)
 
 
 # images
@@ -212,14 +215,18 @@ def _complete(hosts: Hosts, manifest: Manifest, version: str) -> CheckOutcome:
     if not disk.evaluated:
         return disk
     table = pd.DataFrame([_disk_row(hosts, disk)], columns=_COLUMNS)
-    return CheckOutcome(disk.holds, f"{repository}:{version} is {manifest.digest[:19]}…, {disk.text}", table, _DAMAGED)
+    text = f"{repository}:{version} is {manifest.digest[:19]}…, {disk.text}"
+    return CheckOutcome(disk.holds, text, table, _DAMAGED, blamed=disk.blamed)
 
 
 def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
     """Check that the registry's disk has a tag and all its blobs, and that each blob matches its digest."""
     settings = RegistrySettings.ask(hosts)
     if settings.unknown:
-        return CheckOutcome(False, settings.problem, hint="check the host and the registry's container")
+        hint = "check the host and the registry's container"
+        return CheckOutcome(False, settings.problem, hint=hint).blaming(
+            *(host.name for host in hosts.having("registry"))
+        )
     if settings.directory is None:
         return CheckOutcome.not_evaluated(settings.problem)
     storage = f"{settings.directory}/{LAYOUT}"
@@ -463,7 +470,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     name = f"{hosts.site.registry_address}/{manifest.repository}"
     disk = on_disk(hosts, manifest, tag)
     if disk.evaluated and not disk.holds:
-        return CheckOutcome(False, f"{manifest.repository}:{tag}: {disk.text}", hint=disk.hint)
+        return CheckOutcome(False, f"{manifest.repository}:{tag}: {disk.text}", hint=disk.hint, blamed=disk.blamed)
     members = sorted(trust.clients(hosts), key=lambda host: "registry" in host.roles)
     if not members:
         return CheckOutcome(False, "no host has the role docker", final=True)

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from runbook._util.wording import first
-from runbook.errors import IF_LOST, ServiceError, StepFailed
+from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.docker.client import daemon_states
@@ -87,9 +87,11 @@ def _of_containers(hosts: Hosts) -> Iterator[tuple[str, str]]:
     for host, state in daemon_states(hosts).items():
         if state.problem or (state.pid and not state.version):
             reason = state.problem or "Docker does not answer"
-            raise StepFailed(
+            error = StepFailed(
                 f"could not determine which images the containers on {host} use: {reason}",
-                f"run this again when it answers; {IF_LOST}, remove it first (change_members)",
+                "run this again when it answers; if it is lost for good, remove it first (change_members)",
             )
+            error.keeps_hint = True
+            raise error.blaming(host)
         for container in state.containers:
             yield f"container {container.name} on {host}", container.image

@@ -79,14 +79,17 @@ def _until_end(listing: Listing, names: Iterable[str]) -> Iterator[str]:
 def queries_registry(site: Site, web_uis: Sequence[ContainerReport], registry: ContainerReport) -> CheckOutcome:
     """Check that each web UI queries the address and port at which the registry is published (8.3.4)."""
     if registry.problem or not any(web_ui.inspected for web_ui in web_uis):
-        problems = dict.fromkeys(f"{own.host.name}: {own.problem}" for own in (registry, *web_uis) if own.problem)
-        return CheckOutcome(False, "; ".join(problems), hint="run section 7.3, then section 8.2", evaluated=False)
+        failed = [own for own in (registry, *web_uis) if own.problem]
+        text = "; ".join(dict.fromkeys(f"{own.host.name}: {own.problem}" for own in failed))
+        outcome = CheckOutcome(False, text, hint="run section 7.3, then section 8.2", evaluated=False)
+        return outcome.blaming(*(own.host.name for own in failed))
     rows = list(_compare_addresses(site, web_uis, registry))
     shown = [(*row, f"✗ {fault}" if fault else "✓ the same") for *row, fault in rows]
     table = pd.DataFrame(shown, columns=["web UI on", "queries", "registry at", "state"])
     wrong = [f"{host}: {fault}" for host, _, _, fault in rows if fault]
     text = "; ".join(wrong) or f"the web UI queries {rows[0][1]}"
-    return CheckOutcome(not wrong, text, table, "run section 8.2: it corrects the variables")
+    blamed = [host for host, _, _, fault in rows if fault]
+    return CheckOutcome(not wrong, text, table, "run section 8.2: it corrects the variables").blaming(*blamed)
 
 
 def _compare_addresses(

@@ -164,6 +164,7 @@ def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
     table = pd.DataFrame(shown, columns=["host", "program", "file", "line"])
     lost = [f"{host}: {program}" for host, program, _, fault in rows if fault]
     if lost:
+        blamed = [host for host, _, _, fault in rows if fault]
         hint = "check that rsyslog runs, and look for an earlier rule that ends with `stop` or `~` (rsyslogd -N1)"
-        return CheckOutcome(False, f"no line arrived from {', '.join(lost)}", table, hint)
+        return CheckOutcome(False, f"no line arrived from {', '.join(lost)}", table, hint).blaming(*blamed)
     return CheckOutcome(True, f"a line from each of {len(rows)} daemons arrived", table)

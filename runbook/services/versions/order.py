@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from runbook.errors import IF_LOST
 from runbook.remote.checks import CheckOutcome, Precondition, check, unmet
 from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
@@ -121,7 +120,8 @@ def lacks_cgroups(site: Site, roles: Sequence[Role], versions: HostVersions) -> 
 
 def _outcome(refusals: Iterator[tuple[str, Refusal]], otherwise: str) -> CheckOutcome:
     for host, refusal in refusals:
-        return CheckOutcome(False, f"{host}: {refusal.cause}", hint=refusal.hint, final=True)
+        text = f"{host}: {refusal.cause}"
+        return CheckOutcome(False, text, hint=refusal.hint, final=True, keeps_hint=refusal.keeps_hint).blaming(host)
     return CheckOutcome(True, otherwise)
 
 
@@ -220,8 +220,8 @@ class UpgradeOrder:
     def _unknown_versions(self, inventory: Inventory) -> Iterator[tuple[str, Refusal]]:
         """Yield a refusal for each host whose version cannot be determined."""
         for name, reason in inventory.silent.items():
-            hint = f"start the host; {IF_LOST}, remove it first (change_members)"
-            yield name, Refusal(f"its versions cannot be read: {reason}", hint)
+            hint = "start the host; if it is lost for good, remove it first (change_members)"
+            yield name, Refusal(f"its versions cannot be read: {reason}", hint, keeps_hint=True)
         for host, role, versions in inventory.of(self._component):
             if host.read_only and not versions.in_effect(role):
                 cause = f"it is read-only, and no package shows the version of its {role}"

@@ -32,10 +32,14 @@ class Proof(StrEnum):
 
 @dataclass(frozen=True)
 class Refusal:
-    """Why a version, a combination or a change of version is refused, and what to do instead."""
+    """Why a version, a combination or a change of version is refused, and what to do instead.
+
+    `keeps_hint`: as in `CheckOutcome`.
+    """
 
     cause: str
     hint: str
+    keeps_hint: bool = False
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
 from runbook.remote import trace
-from runbook.remote.ssh.routes import open_connection
+from runbook.remote.ssh.routes import name_hosts, open_connection
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
 
@@ -40,7 +40,7 @@ def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER
     except TimeoutError as error:
         message = f"{member} did not answer `{word}` within {timeout:g} s"
         hint = f"check that the network accepts connections to port {port}, and the load of the host"
-        raise EndpointTimeout(message, hint) from error
+        raise EndpointTimeout(message, hint).blaming(*name_hosts(address)) from error
     except ConnectionRefusedError as error:
         raise EndpointUnreachable(
             f"{member} does not listen", "start it (section 1.2), or run the diagnosis (section 1.3)"
@@ -51,7 +51,7 @@ def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER
         ) from error
     except OSError as error:
         message = f"{member} cannot be reached: {error.strerror or error}"
-        raise EndpointUnreachable(message, "check the address and the network") from error
+        raise EndpointUnreachable(message, "check the address and the network").blaming(*name_hosts(address)) from error
     answer = received.decode(errors="replace")
     if "not currently serving requests" in answer:
         raise NotReady(

@@ -77,10 +77,11 @@ class MemberGuard:
         if member is None:
             return CheckOutcome(False, f"{host} does not have the role zookeeper", final=True)
         if host not in running:
-            return CheckOutcome(False, f"{host}: could not read myid and zoo.cfg", hint="check that SSH reaches it")
+            text = f"{host}: could not read myid and zoo.cfg"
+            return CheckOutcome(False, text, hint="check that SSH reaches it").blaming(host)
         shown = running[host]
         if shown.problem:
-            return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host")
+            return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host").blaming(host)
         if len(self._members) == 1 and shown.config.values and not shown.config.servers and self._ran_alone(member):
             return CheckOutcome(True, "it runs alone, as it was found")
         if missing := self._missing_files(member, shown, pending):

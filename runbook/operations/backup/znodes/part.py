@@ -17,7 +17,7 @@ import pandas as pd
 from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
 
 from runbook._util.wording import first, plural, size
-from runbook.errors import IF_LOST, ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
+from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import FileText
 from runbook.facts.system import Platform
@@ -264,8 +264,9 @@ class MarathonZnodes(RestorablePart):
             if isinstance(unit, Unknown):
                 hint = "check `systemctl status marathon` there, then restore again"
                 if unit.unreachable:
-                    hint = f"bring the host back; {IF_LOST}, remove its role marathon in the parameters"
-                return CheckOutcome(False, f"the state on {name} is unknown: {unit.cause}", hint=hint, final=True)
+                    hint = "bring the host back; if it is lost for good, remove its role marathon in the parameters"
+                text = f"the state on {name} is unknown: {unit.cause}"
+                return CheckOutcome(False, text, hint=hint, final=True, keeps_hint=unit.unreachable).blaming(name)
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
         if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:
             return CheckOutcome(False, f"marathon is not stopped on {', '.join(running)}", hint=hint, final=True)

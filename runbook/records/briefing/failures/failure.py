@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from runbook._util.wording import list_subjects
 from runbook.records.journal import Entry
 
 
@@ -23,6 +20,7 @@ class Failure:
     link: the id of the part of the report that shows its first occurrence.
     varies: whether the texts of the other hosts differ from these, as in a name or an address.
     is_unanswered: it is a step that got no answer. is_dead_host: it is the finding that its hosts do not answer.
+    blamed, keeps_hint: as in `CheckOutcome`. keeps_message: the message is shown even if a dead host explains it.
     """
 
     message: str
@@ -41,6 +39,9 @@ class Failure:
     is_unanswered: bool = False
     is_dead_host: bool = False
     link: str = "failures"
+    blamed: frozenset[str] = frozenset()
+    keeps_hint: bool = False
+    keeps_message: bool = False
 
     @property
     def hints(self) -> list[str]:
@@ -48,18 +49,17 @@ class Failure:
         hints = list(dict.fromkeys(filter(None, [self.hint, *self.error_hints])))
         return [hint for hint in hints if not any(hint in other for other in hints if other != hint)]
 
-    def list_blamed(self, hosts: Collection[str]) -> set[str]:
-        """Return those of the site's `hosts` on which it happened, or which its message names before a colon."""
-        named = {*self.hosts, *list_subjects(self.message), *re.findall(r"(\S+): ", self.message)}
-        return named.intersection(hosts)
-
     def absorb(self, other: Failure) -> None:
         """Add another occurrence of the same cause. The hint of a step is more precise than that of a check."""
         if other.hint and (not self.hint or (other.steps and not self.steps)):
-            self.hint = other.hint
+            self.hint, self.keeps_hint = other.hint, other.keeps_hint
         if self.hosts and other.hosts and self.hosts[0] not in other.hosts:
             self.varies |= (self.message, self.command) != (other.message, other.command)
             self.varies |= self.hosts[0] in self.hint and self.hint != other.hint
+        if self.blamed and other.blamed:
+            self.blamed |= other.blamed
+        else:
+            self.blamed = frozenset()
         self.hosts += other.hosts
         self.places += other.places
         self.steps += other.steps

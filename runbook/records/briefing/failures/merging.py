@@ -6,8 +6,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from runbook._util.wording import list_subjects, mentions
-from runbook.errors import IF_LOST, MAY_HAVE_CHANGED
+from runbook.errors import MAY_HAVE_CHANGED
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
@@ -36,49 +35,32 @@ def merged(failures: Iterable[Failure], addresses: Mapping[str, str]) -> list[Fa
     return causes
 
 
-def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]) -> list[Failure]:
+def group_by_dead_host(failures: Sequence[Failure]) -> list[Failure]:
     """Add the failures that follow from a dead host to the finding on that host, and return the remaining ones."""
     findings = [failure for failure in failures if failure.is_dead_host]
     remaining = []
     for failure in failures:
-        cause = next((finding for finding in findings if _follows(failure, finding.hosts, addresses)), None)
+        cause = next((finding for finding in findings if _is_explained(failure, finding.hosts)), None)
         if cause is None:
             remaining.append(failure)
             continue
-        if _may_tell_of_more(failure.message, cause.hosts, addresses):
+        if failure.keeps_message:
             cause.message += f"\n{failure.message}"
         if MAY_HAVE_CHANGED in failure.message:
             text = f"{', '.join(dict.fromkeys(failure.steps))}: {MAY_HAVE_CHANGED}"
             cause.state += [(host, text) for host in dict.fromkeys(failure.hosts)]
-        if IF_LOST in failure.hint:
+        if failure.keeps_hint:
             cause.error_hints.append(failure.hint)
         # Any other hint, such as to wait for an election, would mislead.
         cause.absorb(replace(failure, hint="", hosts=[], steps=[]))
     return remaining
 
 
-def _follows(failure: Failure, dead: Sequence[str], addresses: Mapping[str, str]) -> bool:
-    """Return whether a failed check, or a step without an answer, concerns dead hosts and blames no other."""
+def _is_explained(failure: Failure, dead: Sequence[str]) -> bool:
+    """Return whether a failed check, or a step without an answer, blames dead hosts and no other."""
     if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
         return False
-    if blamed := failure.list_blamed(addresses.keys()):
-        return blamed <= set(dead)
-    if mentions(failure.message, {address for host, address in addresses.items() if host not in dead}):
-        return False  # such as a connection string: the living hosts have not answered either
-    if mentions(failure.message, {*dead, *(addresses.get(host, host) for host in dead)}):
-        return True
-    claims = "; ".join(failure.claims)
-    return mentions(claims, dead) and not mentions(f"{claims}; {failure.message}", addresses.keys() - set(dead))
-
-
-def _may_tell_of_more(message: str, dead: Sequence[str], addresses: Mapping[str, str]) -> bool:
-    """Return whether a message names another host, or lists a problem that concerns none of the dead hosts."""
-    others = {name for host, address in addresses.items() if host not in dead for name in (host, address)}
-    if mentions(message, others):
-        return True
-    if list_subjects(message).isdisjoint(dead):
-        return False
-    return not all(mentions(problem, dead) for problem in message.split("; "))
+    return bool(failure.blamed) and failure.blamed.issubset(dead)
 
 
 def _is_another_gate(failure: Failure, cause: Failure) -> bool:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 from runbook import outcomes
+from runbook._released import old_blame
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import chapter_name
 from runbook.errors import HINT, RERUN, RUN_AGAIN
-from runbook.findings import Finding, Severity
+from runbook.findings import DEAD_HOST_ID, Finding, Severity
 from runbook.outcomes import Outcome
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
@@ -21,18 +23,23 @@ from runbook.views.excerpts import SHORT, evidence
 
 _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 """How older records begin the reason why a chapter died."""
-_DEAD_HOST = "host.unreachable"
-"""The id of the finding that a host is off, frozen or cut off."""
 
 
-def failures_of(record: ShownRecord) -> Iterator[Failure]:
-    """Yield the failures in the order of the chapters."""
+def failures_of(record: ShownRecord, addresses: Mapping[str, str] | None = None) -> Iterator[Failure]:
+    """Yield the failures in the order of the chapters. `addresses`, by host name, serve to read old records."""
     history = record.history
+    failures: list[Failure] = []
+    of_old_formats: list[Failure] = []
     for chapter in history.last_runs:
         if chapter.outcome.is_failure:
-            for section in chapter.counted:
-                yield from _of_section(record, chapter, section)
-            yield from _of_ending(record, chapter)
+            of_sections = [failure for section in chapter.counted for failure in _of_section(record, chapter, section)]
+            failures += [*of_sections, *_of_ending(record, chapter)]
+            if chapter.format <= old_blame.LAST_FORMAT:
+                of_old_formats += of_sections
+    dead = {host for failure in failures if failure.is_dead_host for host in failure.hosts}
+    for failure in of_old_formats:
+        old_blame.blame_dead_hosts(failure, dead, addresses or {})
+    yield from failures
     for reason in dict.fromkeys(filter(None, [history.interruption, history.stopped])):
         yield _of_text(reason)
 
@@ -88,6 +95,8 @@ def _of_section(record: ShownRecord, chapter: ChapterHistory, section: SectionHi
     failures[-1].state += _unchanged(chapter, section, set(record.history.hosts))
     for failure in failures:
         failure.places = [_place(chapter, section)]
+        if chapter.format <= old_blame.LAST_FORMAT:
+            failure.blamed = old_blame.find_blamed(failure, record.history.hosts)
     failures = _with_findings(record, failures, _findings(record, chapter, section))
     for failure in failures:
         failure.link = record.links.of(section)
@@ -118,6 +127,7 @@ def _of_step(step: Entry, text: str, section: SectionHistory) -> Failure:
     failure = _of_text(text)
     failure.hosts = [step["host"]]
     failure.steps = [step["step"]]
+    failure.blamed = frozenset(outcomes.list_blamed(step))
     failure.is_unanswered = step["status"] == Status.UNREACHABLE
     if log := _log_of(step):
         failure.message = failure.message.replace(f": {log}", " failed")
@@ -134,11 +144,14 @@ def _log_of(step: Entry) -> str:
 def _of_check(check: Entry, text: str, hosts: Collection[str]) -> Iterator[Failure]:
     """Yield a failure for each host if the evidence is a list of `HOST: PROBLEM`, and otherwise one."""
     hint = check.get("hint") or ""
+    blamed = frozenset(outcomes.list_blamed(check))
+    of_check = partial(Failure, hint=hint, keeps_hint=check.get("keeps_hint", False))
     clauses = [clause.partition(": ") for clause in text.split("; ")]
     if all(host in hosts for host, _, _ in clauses):
-        yield from (Failure(problem, hint, [host], claims=[check["name"]]) for host, _, problem in clauses)
+        for host, _, problem in clauses:
+            yield of_check(problem, hosts=[host], claims=[check["name"]], blamed=blamed & {host})
     else:
-        yield Failure(text, hint, claims=[check["name"]])
+        yield of_check(text, claims=[check["name"]], blamed=blamed)
 
 
 def _of_error(section: SectionHistory, failures: Sequence[Failure]) -> Failure | None:
@@ -191,17 +204,16 @@ def _findings(record: ShownRecord, chapter: ChapterHistory, section: SectionHist
     for result in record.history.results:
         if (result["chapter"], result["title"]) == (chapter.number, "Causes"):
             rows += result["rows"]
-    findings = [replace(Finding.from_row(row), involves=tuple(row.get("involves", ()))) for row in rows]
-    if section.mode is Mode.APPLY:
-        return [_without_repetition(finding, chapter) for finding in findings]
+    findings = []
+    for row in rows:
+        finding = replace(Finding.from_row(row), involves=tuple(row.get("involves", ())))
+        offered = row.get("offered_chapter")
+        if chapter.format <= old_blame.LAST_FORMAT:
+            offered = old_blame.find_offered_chapter(finding.command)
+        if section.mode is Mode.APPLY and offered == chapter.number:  # the briefing's last lines tell the way on
+            finding = replace(finding, command="")
+        findings.append(finding)
     return findings
-
-
-def _without_repetition(finding: Finding, chapter: ChapterHistory) -> Finding:
-    """Drop a next command that applies the chapter that has just failed. The briefing's last lines tell the way on."""
-    if re.match(rf"runbook apply .* --chapters {re.escape(chapter.number)}( |$)", finding.command):
-        return replace(finding, command="")
-    return finding
 
 
 def _with_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:
@@ -217,7 +229,7 @@ def _with_findings(record: ShownRecord, failures: list[Failure], findings: Seque
     by_host = {host: cause for cause in reversed(causes) for host in cause.hosts}
     remaining = []
     for failure in failures:
-        blamed = failure.list_blamed(hosts)
+        blamed = failure.blamed
         if record.history.mode is Mode.VERIFY and failure.claims and blamed and blamed <= by_host.keys():
             for host in blamed:
                 by_host[host].absorb(Failure("", places=failure.places, claims=failure.claims))
@@ -249,4 +261,4 @@ def _of_finding(finding: Finding, shown: str) -> Failure:
     if finding.severity != Severity.PROBLEM:
         message = f"{finding.severity}: {message}"
     subjects = [finding.subject] if finding.subject else []
-    return Failure(message, finding.hint, subjects, command=finding.next_step, is_dead_host=finding.id == _DEAD_HOST)
+    return Failure(message, finding.hint, subjects, command=finding.next_step, is_dead_host=finding.id == DEAD_HOST_ID)

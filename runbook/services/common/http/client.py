@@ -50,6 +50,7 @@ from runbook.errors import (
 from runbook.remote import trace
 from runbook.remote.executions import recording
 from runbook.remote.presence import cause_of
+from runbook.remote.ssh.routes import name_hosts
 from runbook.secrets import mask
 from runbook.services.common.http.routed_pools import RoutedPools, connected_at
 
@@ -429,7 +430,8 @@ class Endpoint(HttpClient):
             if any(isinstance(cause, kinds) for cause in causes)
         )
         values = {"reason": _reason(causes), "connect": self.timeouts.connect, "silence": silence}
-        return named(f"{self._service(url)}{message.format(**values)}", hint)
+        blamed = name_hosts(urlsplit(url).hostname or "")
+        return named(f"{self._service(url)}{message.format(**values)}", hint).blaming(*blamed)
 
 
 _FAILURE = re.compile(r"(?:\S+: )?(?P<service>\S+) on (?P<host>\S+) \(https?://[^/]+:(?P<port>\d+)/\S*\)(?P<cause>.*)")

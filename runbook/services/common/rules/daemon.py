@@ -22,7 +22,7 @@ from runbook.facts.files import FileText, PathStatus
 from runbook.facts.processes import ProcessDetails, Processes
 from runbook.facts.system import Clock, Platform, SupportLevel
 from runbook.facts.units import Enablement, Unit, UnitState
-from runbook.findings import Finding
+from runbook.findings import ApplyCommand, Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.guarding import daemon_support, unchangeable
@@ -32,7 +32,7 @@ from runbook.services.common.rules.guarded import refused_apply, refused_start, 
 from runbook.site import Role, Site
 from runbook.steps.services import Guard
 
-ROLLOUT = "runbook apply SITE --chapters {chapter} --hosts {host}"
+ROLLOUT = ApplyCommand("{chapter}", "{host}")
 
 _BY_SIGNAL = ("2", "3")
 """ExecMainCode of a process that a signal has ended: CLD_KILLED and CLD_DUMPED."""
@@ -291,7 +291,7 @@ class HostDaemon:
                 start = self.manual_start
         if command := " && ".join(filter(None, [repair, start])):
             return replace(finding, command=command, command_host=self.host.name)
-        return replace(finding, command=ROLLOUT.format(chapter=self.chapter, host=self.host.name), command_host="")
+        return replace(finding, command=ApplyCommand(self.chapter, self.host.name), command_host="")
 
     def _refusal(self, writes: tuple[str, ...]) -> str:
         """Return why no start is printed; empty if one is."""

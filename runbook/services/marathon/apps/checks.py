@@ -50,12 +50,17 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         parts.append(f"{', '.join(place for place, _ in replies)} answered '{text}'")
     rows = [(place, f"{'✓' if reply.matches else '✗'} {reply.excerpt}") for place, reply in replies]
     hints = [finding.hint for finding in findings] or ["read the task's output in its sandbox (Mesos web UI)"]
+    blamed = [
+        names.get(task.host, task.host)
+        for task, (_, reply) in zip(app.instance_tasks, replies, strict=True)
+        if not (reply.matches or missing)
+    ]
     return CheckOutcome(
         not (missing or wrong),
         "; ".join(parts) or "the app has 0 instances",
         pd.DataFrame(rows, columns=["host:port", "answer"]),
         "; ".join(dict.fromkeys(hints)),
-    )
+    ).blaming(*blamed)
 
 
 class _Reply(NamedTuple):

@@ -273,7 +273,7 @@ class HostLosses:
             "Mesos removes a silent slave after 75 s, or after 10 min if the leader is newly elected "
             "(slave_reregister_timeout). If the host is gone for good, remove it from the parameters"
         )
-        return CheckOutcome(False, "; ".join(parts), self.table(), hint)
+        return CheckOutcome(False, "; ".join(parts), self.table(), hint).blaming(*self.hosts)
 
     def table(self) -> pd.DataFrame:
         """Return the tasks of lost hosts, with the place of each replacement."""

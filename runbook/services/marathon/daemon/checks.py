@@ -21,7 +21,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook._util.wording import plural
-from runbook.findings import Finding
+from runbook.findings import Finding, list_blamed
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
@@ -235,7 +235,7 @@ class Instances:
         if view.problem is not None:
             return CheckOutcome(
                 False, view.problem, hint="read its log: journalctl -t marathon", evaluated=not view.silent
-            )
+            ).blaming(host)
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
@@ -287,7 +287,8 @@ class Instances:
 
     def _judge(self, findings: Sequence[Finding]) -> CheckOutcome:
         if findings:
-            return _outcome(findings, self._frame, evaluated=bool(self.answering))
+            outcome = _outcome(findings, self._frame, evaluated=bool(self.answering))
+            return outcome.blaming(*list_blamed(findings, self.views))
         naming = f"named by {len(self.answering)} of {len(self.views)} instances"
         return CheckOutcome(
             True, f"{self.leader or FOREIGN} ({self.elected}) leads (znode {self.members[0].znode}), {naming}"

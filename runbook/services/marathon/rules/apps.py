@@ -15,7 +15,7 @@ from runbook.facts import HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.listeners import listeners
 from runbook.facts.logs import LogEnd
-from runbook.findings import Finding, Severity
+from runbook.findings import ApplyCommand, Finding, Severity
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
@@ -54,14 +54,14 @@ MISSING = KnownCause(
     "app.missing",
     "an app of the parameters does not exist",
     hint="deploy it again; if it was removed on purpose, remove it from the parameters",
-    command="runbook apply SITE --chapters {chapter}",
+    command=ApplyCommand("{chapter}"),
     source="the parameters",
 )
 SCALED_DOWN = KnownCause(
     "app.scaled-down",
     "the app was scaled below its parameters",
     hint="scale it up again; if this was done on purpose, lower its instances in the parameters",
-    command="runbook apply SITE --chapters {chapter}",
+    command=ApplyCommand("{chapter}"),
     source="the parameters",
 )
 ENDLESS = KnownCause(

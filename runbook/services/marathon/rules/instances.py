@@ -12,7 +12,7 @@ from runbook.causes.rule import CannotTell
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.names import resolved_names
-from runbook.findings import Finding, Severity
+from runbook.findings import ApplyCommand, Finding, Severity
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.spellings import why_peers_miss
 from runbook.services.common.rules.log import log_rule, recent_lines
@@ -60,7 +60,7 @@ WRONG_NAME = KnownCause(
     "marathon.hostname-wrong",
     "Marathon announces a name at which the other instances cannot reach it",
     hint="chapter 4 gives each such instance its address in the parameters, and restarts it; tasks keep running",
-    command="runbook apply SITE --chapters 4",
+    command=ApplyCommand(4),
     source="d2iq-archive/marathon#1540",
 )
 STALLED = KnownCause(

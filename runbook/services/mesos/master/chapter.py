@@ -219,7 +219,9 @@ class MesosMasters(MesosChapter):
         if unaware := [host for host, log in logged.items() if not named[host] and "is elected" not in log.details]:
             problems.append(f"the log of {', '.join(unaware)} names no leader")
         has_all_logs = not silent and len(managed) == len(self.members)
+        blamed = unaware
         if has_all_logs and not any("has the registry" in log.details for log in reached.values()):
+            blamed = []
             problems.append("no log shows a master that was elected and recovered the registry")
         if silent and not problems:
             return CheckOutcome.not_applicable(f"{silent}; 2.3 asks the masters")
@@ -228,7 +230,7 @@ class MesosMasters(MesosChapter):
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"
         return CheckOutcome(
             not problems, "; ".join(problems) or f"they name {', '.join(leaders) or 'the only master'}", frame, hint
-        )
+        ).blaming(*blamed)
 
     @section("2.3", "One master leads")
     def check_leader(self) -> CheckResult:

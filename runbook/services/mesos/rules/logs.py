@@ -11,7 +11,7 @@ from runbook.causes import ClusterReading
 from runbook.causes.rule import Rule
 from runbook.errors import ServiceError
 from runbook.facts import HostFacts
-from runbook.findings import Finding
+from runbook.findings import ApplyCommand, Finding
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.rules.daemon import HostDaemon
@@ -48,7 +48,7 @@ def _with_file(daemon: HostDaemon, flags: Flags, finding: Finding, name: str) ->
     finding = replace(finding, evidence=f"{flag.origin}: {finding.evidence}")
     if name in flags.source.own:
         hint = f"chapter {daemon.chapter} restores the value of the parameters, and starts {daemon.program}"
-        command = f"runbook apply SITE --chapters {daemon.chapter} --hosts {daemon.host.name}"
+        command = ApplyCommand(daemon.chapter, daemon.host.name)
         return replace(finding, hint=hint, command=command, command_host="")
     if flag.variable or not flag.path.startswith(f"{flags.source.directory}/"):
         return replace(finding, hint=f"correct or remove {flag.origin}, then start {daemon.program}")

@@ -10,7 +10,7 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
 from runbook.facts.names import Interfaces, resolved_names
-from runbook.findings import Finding
+from runbook.findings import ApplyCommand, Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.daemon.flag_source import ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
@@ -44,7 +44,7 @@ QUORUM = KnownCause(
     "master.quorum-wrong",
     "the master has another quorum than the parameters",
     hint="chapter 2 sets it, and restarts the masters in a safe order; with too small a quorum the log can split",
-    command="runbook apply SITE --chapters 2",
+    command=ApplyCommand(2),
     source="Mesos 0.28.0, docs/configuration.md; yeasy/docker_practice#429",
 )
 NO_CONTAINERIZER = KnownCause(

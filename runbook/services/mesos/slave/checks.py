@@ -109,7 +109,9 @@ class Registrations:
             return CheckOutcome(True, text, hint=hint)
         if not missing and not lost:
             hint = "when its maintenance is over, run the operation return_slaves"
-        return CheckOutcome(False, "; ".join(problems), self.table(hosts).shown, hint)
+        return CheckOutcome(False, "; ".join(problems), self.table(hosts).shown, hint).blaming(
+            *missing, *lost, *deactivated
+        )
 
     def table(self, hosts: Sequence[str] | None = None) -> Table:
         """Return the slaves on `hosts` (host names; default: all), with a column for each amount.
@@ -187,7 +189,7 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
     unconfirmed = [host for host, log in reached.items() if log.is_logged and "is registered" not in log.details]
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
-        return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there")
+        return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there").blaming(*unconfirmed)
     if silent := logs.not_logged(reached):
         return replace(outcome, text=f"{outcome.text}; {silent}")
     if len(reached) < len(hosts):

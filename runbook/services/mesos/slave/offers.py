@@ -50,7 +50,7 @@ def offered(site: Site, hosts: Hosts) -> CheckOutcome:
     hint = "run section 3.2 again: it writes the files and restarts the slave"
     if any(others.values()):
         hint = f"stop any slave that was started by hand, and end its tasks; then {hint}"
-    return CheckOutcome(not wrong, text, table, hint)
+    return CheckOutcome(not wrong, text, table, hint).blaming(*(offer.host for offer in offers if offer.problems))
 
 
 @dataclass(frozen=True)

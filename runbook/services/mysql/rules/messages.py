@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from runbook.causes import Kind, KnownCause
+from runbook.findings import ApplyCommand
 
 _IMAGE = "docker-entrypoint.sh of the images"
 _SERVER = "messages of mysqld 5.7.20"
@@ -35,7 +36,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "mysql.no-root-password",
         "no root password reached the image",
         hint="chapter 6 writes the files with the passwords",
-        command="runbook apply SITE --chapters 6",
+        command=ApplyCommand(6),
         source=_IMAGE,
         pattern=re.compile(
             r"(?i)password option is not specified|specify one of M\w+_ROOT_PASSWORD|M\w+_ROOT_PASSWORD (?:is )?not set"

@@ -8,10 +8,10 @@ from runbook.causes import Area, Basis, ClusterReading, KnownCause, host_rule
 from runbook.causes.gaps import Obstacle, obstacle_of
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.system import Uname
-from runbook.findings import Finding
+from runbook.findings import DEAD_HOST_ID, Finding
 
 UNREACHABLE = KnownCause(
-    "host.unreachable",
+    DEAD_HOST_ID,
     "the host does not answer over SSH",
     hint="look at its console: it is off, frozen, or cut off from the network. If it is lost for good, replace it with "
     "the operation change_members",

@@ -12,13 +12,13 @@ from runbook.causes.baseline import DAY
 from runbook.causes.thresholds import share_of
 from runbook.facts import HostFacts
 from runbook.facts.files import FileText, matching_files
-from runbook.findings import Finding, Severity
+from runbook.findings import ApplyCommand, Finding, Severity
 from runbook.services.registry.steps import CERTIFICATE_FILE
 from runbook.services.registry.trust import CERTIFICATES
 from runbook.site import Site
 from runbook.views.headroom import Gauge
 
-_CHAPTER_7 = "runbook apply SITE --chapters 7"
+_CHAPTER_7 = ApplyCommand(7)
 _RENEW = "get a new certificate and name it in registry.tls; chapter 7 then installs it, and restarts the registry"
 
 EXPIRED = KnownCause(

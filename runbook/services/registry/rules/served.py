@@ -16,7 +16,7 @@ from runbook.facts.containers import ContainerDetails, ContainerLog, InspectedCo
 from runbook.facts.processes import Processes
 from runbook.facts.replies import HttpReply
 from runbook.facts.system import Clock
-from runbook.findings import Finding
+from runbook.findings import ApplyCommand, Finding
 from runbook.secrets import mask
 from runbook.services.common.rules.limits import SUSPENDED
 from runbook.services.common.rules.network import BLOCKED
@@ -29,7 +29,7 @@ from runbook.steps.containers import Published, way_out
 
 RECENT = 900
 """Seconds for which an error in the log of a running container counts."""
-APPLY = "runbook apply SITE --chapters {chapter} --hosts {host}"
+APPLY = ApplyCommand("{chapter}", "{host}")
 _LOG = "docker logs --tail 50 {container}"
 _SOURCE = "the state of the container in `docker inspect`"
 

@@ -14,14 +14,14 @@ from runbook.errors import ServiceError, StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.containers import ContainerDetails
 from runbook.facts.files import PathStatus
-from runbook.findings import Finding, Severity
+from runbook.findings import ApplyCommand, Finding, Severity
 from runbook.services.registry import storage
 from runbook.services.registry.location import RegistrySettings
 from runbook.services.registry.questions import is_read_only
 from runbook.services.registry.rules.served import CAUSES, ServedPort, log_since_start
 from runbook.site import Site
 
-APPLY = "runbook apply SITE --chapters 7 --hosts {host}"
+APPLY = ApplyCommand(7, "{host}")
 _SOURCE = "distribution 2.8.2, registry/registry.go and registry/handlers/app.go"
 _STORED = "http.response.status=201"
 """In the line for an upload that has succeeded."""

@@ -9,7 +9,7 @@ from runbook._util.wording import plural
 from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
 from runbook.causes.rule import CannotTell
 from runbook.facts import HostFacts
-from runbook.findings import Finding
+from runbook.findings import ApplyCommand, Finding
 from runbook.services.common.rules import network
 from runbook.services.zookeeper.checks import DIVERGED_HINT, Ensemble, EnsembleMember
 from runbook.services.zookeeper.questions import divergence, ensemble
@@ -40,7 +40,7 @@ STANDALONE = KnownCause(
     "zookeeper.standalone",
     "the member runs alone, and gives its clients other data than the ensemble",
     hint="it was started without server lines: let chapter 1 restart it as a member",
-    command="runbook apply SITE --chapters 1 --hosts {host}",
+    command=ApplyCommand(1, "{host}"),
     source="ZooKeeper 3.4.6, QuorumPeerMain.java",
     kind=Kind.EFFECT,
 )
