@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from runbook.causes.catalogue import causes_of
+from runbook.causes.diagnosis import for_site
 from runbook.errors import ApplyFailed
-from runbook.findings import Finding, Findings
+from runbook.findings import ApplyCommand, Finding, Findings
 from runbook.remote.engine.targets import Targets
 from runbook.remote.modes import Mode
 from runbook.running.diagnosis import SectionDiagnosis
-
-APPLY = "runbook apply site.yml --chapters"
 
 
 def explain(command: str, mode: Mode = Mode.APPLY, selected: frozenset[str] | None = None, number: str = "2") -> str:
@@ -31,20 +32,22 @@ def explain(command: str, mode: Mode = Mode.APPLY, selected: frozenset[str] | No
 
 
 def test_no_cause_of_the_catalogue_offers_the_apply_that_has_failed() -> None:
-    commands = {cause.command for cause in causes_of() if cause.command.startswith("runbook apply")}
-    assert commands
-    for template in commands:
-        command = template.format(chapter="2", host="node1")
-        assert "next" not in explain(command, number=command.split()[4]), template
+    causes = [cause for cause in causes_of() if cause.command.startswith("runbook apply")]
+    assert causes
+    site = SimpleNamespace(file="my site.yml", hosts=())
+    for cause in causes:
+        finding = for_site(replace(cause, hint="").finding("node1", "", chapter=2), site)
+        assert finding.command == cause.command.format(chapter=2, host="node1").replace("SITE", "'my site.yml'")
+        assert "next" not in explain(deepcopy(finding.command), number=finding.command.split()[5]), cause.id
 
 
 @pytest.mark.parametrize(
     ("command", "mode", "selected"),
     [
-        (f"{APPLY} 1 --hosts node1", Mode.APPLY, None),
-        (f"{APPLY} 2 --hosts node1", Mode.APPLY, frozenset({"node2"})),
-        (f"{APPLY} 2", Mode.APPLY, frozenset({"node2"})),
-        (f"{APPLY} 2", Mode.PLAN, None),
+        (ApplyCommand(1, "node1"), Mode.APPLY, None),
+        (ApplyCommand(2, "node1"), Mode.APPLY, frozenset({"node2"})),
+        (ApplyCommand(2), Mode.APPLY, frozenset({"node2"})),
+        (ApplyCommand(2), Mode.PLAN, None),
         ("systemctl cat mesos-master", Mode.APPLY, None),
     ],
 )

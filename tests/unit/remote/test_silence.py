@@ -210,23 +210,22 @@ def test_a_service_that_outlives_its_sshd_is_still_asked(member, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("mode", "text", "evaluations"),
+    ("mode", "blamed", "evaluations"),
     [
-        (Mode.VERIFY, "node3: not registered", 1),
-        (Mode.VERIFY, "no answer from 192.0.2.3:2181", 1),
-        (Mode.PLAN, "node3: not registered", 1),
-        (Mode.VERIFY, "node2, node3: not registered", 3),
-        (Mode.VERIFY, "node2: stopped; node3: no answer", 3),
-        (Mode.VERIFY, "node30: not registered", 3),
-        (Mode.APPLY, "node3: not back from its reboot", 3),
+        (Mode.VERIFY, ("node3",), 1),
+        (Mode.PLAN, ("node3",), 1),
+        (Mode.VERIFY, ("node2", "node3"), 3),
+        (Mode.VERIFY, ("node30",), 3),
+        (Mode.VERIFY, (), 3),
+        (Mode.APPLY, ("node3",), 3),
     ],
 )
-def test_only_an_apply_waits_for_a_silent_host(mode, text, evaluations):
+def test_only_an_apply_waits_for_a_silent_host(mode, blamed, evaluations):
     seen = []
 
     def probe():
-        seen.append(text)
-        return CheckOutcome(len(seen) == 3, text)
+        seen.append(blamed)
+        return CheckOutcome(len(seen) == 3, "node3: not registered", blamed=blamed)
 
     with silence.remembering():
         remember("node3")

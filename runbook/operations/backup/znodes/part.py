@@ -266,7 +266,7 @@ class MarathonZnodes(RestorablePart):
                 if unit.unreachable:
                     hint = "bring the host back; if it is lost for good, remove its role marathon in the parameters"
                 text = f"the state on {name} is unknown: {unit.cause}"
-                return CheckOutcome(False, text, hint=hint, final=True, keeps_hint=unit.unreachable).blaming(name)
+                return CheckOutcome(False, text, hint=hint, final=True, keeps_hint=bool(unit.unreachable)).blaming(name)
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
         if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:
             return CheckOutcome(False, f"marathon is not stopped on {', '.join(running)}", hint=hint, final=True)

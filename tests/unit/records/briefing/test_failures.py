@@ -5,12 +5,15 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import RERUN, ApplyFailed, DeploymentFailed, GateRefused, ParameterError, Problem, StepFailed
-from runbook.findings import Finding, Findings
+from runbook.events import subscribe
+from runbook.findings import ApplyCommand, Finding, Findings
 from runbook.records.briefing import failures
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.failure_parts import failure_parts
 from runbook.records.history import OPENED, History, SectionHistory
-from runbook.records.record import all_of, history_of
+from runbook.records.record import FORMAT, all_of, history_of
+from runbook.remote import checks
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.views.excerpts import evidence
@@ -64,8 +67,8 @@ def section(error, *events, number="5.1"):
     return [{**entry, "section": number} for entry in entries]
 
 
-def briefed(entries, verbose=False, **options):
-    opening = {**dict.fromkeys(OPENED), "mode": "apply", "format": 5, "parameters": {"hosts": HOSTS}}
+def briefed(entries, verbose=False, format=5, **options):
+    opening = {**dict.fromkeys(OPENED), "mode": "apply", "format": format, "parameters": {"hosts": HOSTS}}
     entries = [
         {"event": "record_opened", **opening, "site_file": "mine.yml", "options": {"chapters": "5", **options}},
         {"event": "chapter_started", "title": "Docker", "mode": "apply"},
@@ -178,6 +181,60 @@ def test_only_a_hint_for_a_dead_host_stays_beside_its_finding():
     assert "  hint: wait for the election" not in lines
 
 
+def briefed_beside_dead_host(*outcomes):
+    """Return the briefing of a record of today's format, in which node3 is dead and checks have these outcomes."""
+    recorded = []
+    unsubscribe = subscribe(recorded.append)
+    try:
+        for number, outcome in enumerate(outcomes):
+            checks.check(f"claim {number}", lambda outcome=outcome: outcome, mode=Mode.VERIFY, deadline=0)
+    finally:
+        unsubscribe()
+    dead = Finding("node3", "the host does not answer over SSH", "no TCP connection", "look", id="host.unreachable")
+    return briefed(section(of_steps().explained(Findings("Docker", (dead,)), RERUN), *recorded), format=FORMAT)
+
+
+@pytest.mark.parametrize(
+    ("text", "blamed", "is_explained"),
+    [
+        ("node1 leads, 2 of 3 replicas are online", ["node3"], True),
+        ("node3: no answer", [], False),
+        ("no quorum without node3 (n3.example)", [], False),
+        ("node3 and another host do not answer", ["node2", "node3"], False),
+    ],
+)
+def test_a_dead_host_explains_only_what_blames_it_alone(text, blamed, is_explained):
+    lines = briefed_beside_dead_host(CheckOutcome(False, text).blaming(*blamed))
+    assert ("  explains the failed check: claim 0" in lines) == is_explained
+    assert (f"✗ {text} (section 5.1)" in lines) != is_explained
+
+
+def test_the_same_text_without_blame_is_not_hidden_by_one_with_it():
+    outcome = CheckOutcome(False, "no answer")
+    assert "✗ no answer (section 5.1)" in briefed_beside_dead_host(outcome.blaming("node3"), outcome)
+
+
+def test_an_error_passes_its_blame_and_its_hint_for_a_dead_host_on():
+    error = StepFailed("no answer", "remove its role").blaming("node3")
+    error.keeps_hint = True
+    other = CheckOutcome(False, "no leader", hint="wait; if it is lost for good, too").blaming("node3")
+    lines = briefed_beside_dead_host(CheckOutcome.of_error(error), other)
+    assert lines[2:-2] == ["  explains the failed check: claim 0, claim 1", "  hint: look", "  hint: remove its role"]
+
+
+def test_a_step_of_a_service_is_explained_by_the_host_that_it_blames():
+    dead = Finding("node3", "the host does not answer over SSH", "no TCP connection", "look", id="host.unreachable")
+    entries = section(
+        of_steps().explained(Findings("Docker", (dead,)), RERUN),
+        step("registry", "timed out", "unreachable", blamed=["node3"]),
+        step("marathon", "n3.example and the others are silent", "unreachable"),
+    )
+    assert [line for line in briefed(entries, format=FORMAT) if line.startswith("✗")] == [
+        "✗ marathon: service: n3.example and the others are silent (section 5.1)",
+        "✗ node3: the host does not answer over SSH (section 5.1)",
+    ]
+
+
 def refused_gate(item, plan="p"):
     gate = {"event": "gate", "name": "drop", "answer": "refused", "plan": plan, "table": [{"item": item}]}
     error = GateRefused("not approved").with_parts("not approved", gate="drop")
@@ -238,11 +295,14 @@ def test_parameter_replaces_the_advice_to_edit_the_host():
 
 
 @pytest.mark.parametrize(("chapter", "is_offered"), [("5", False), ("1", True)])
-def test_a_failed_apply_is_not_offered_as_the_next_command(chapter, is_offered):
+@pytest.mark.parametrize("format", [5, FORMAT])
+def test_a_failed_apply_is_not_offered_as_the_next_command(chapter, is_offered, format):
     command = f"runbook apply mine.yml --chapters {chapter} --hosts node1"
+    if format == FORMAT:
+        command = ApplyCommand(chapter, "node1", "mine.yml")
     findings = Findings("x", (Finding("node1", "a cause", "seen", "repair it", command=command),))
     error = DeploymentFailed("refused", "decide first", result=findings)
-    assert (f"  next: {command}" in briefed(section(error, step("node1", "refused")))) == is_offered
+    assert (f"  next: {command}" in briefed(section(error, step("node1", "refused")), format=format)) == is_offered
 
 
 def test_failed_deployment_has_its_findings_once():

@@ -108,6 +108,8 @@ def test_app_runs_if_every_task_has_its_container() -> None:
         False,
         "1 of 2 run in containers, on 2 hosts; no container of app.2 on node2",
     )
+    assert outcome.blamed == ("node2",)
+    assert in_containers(3, APP, CONTAINERS[:1]).blamed == ()
     assert not in_containers(3, APP, CONTAINERS).holds
     assert not in_containers(2, [replace(task, state="staging") for task in APP], CONTAINERS).holds
     assert not in_containers(2, APP[:0], CONTAINERS).evaluated
@@ -120,5 +122,6 @@ def test_every_container_must_print_the_time() -> None:
     assert print_time(2, logs).text == "no time in the log of bbb on node2"
     assert print_time(2, first).text == "1 of 2 containers run and print the time"
     assert print_time(2, first, APP).text == "1 of 2 containers run and print the time; no log from node2"
+    assert (print_time(2, first, APP).blamed, print_time(3, first, APP).blamed) == (("node2",), ())
     assert not print_time(2, first).holds
     assert not print_time(2, {}).evaluated

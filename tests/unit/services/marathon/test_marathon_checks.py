@@ -133,6 +133,7 @@ def test_a_leader_outside_the_site_is_reported() -> None:
         "an instance that does not belong to this site (other:8080) leads (znode member_0000000000)"
     )
     assert "an instance that does not belong to this site: other:8080" in foreign.complete().text
+    assert foreign.complete().blamed == ()
 
 
 def test_an_instance_is_restarted_only_while_another_one_answers() -> None:

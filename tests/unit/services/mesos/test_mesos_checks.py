@@ -57,11 +57,16 @@ def test_the_recorded_leader_leads() -> None:
     )
 
 
+def test_a_lost_quorum_blames_no_host() -> None:
+    one_down = ensemble({"node3": DOWN}, gone=THIRD)
+    assert replace(one_down, quorum=3).complete().blamed == ()
+
+
 def test_a_master_that_is_down_is_named_while_the_leader_works() -> None:
     one_down = ensemble({"node3": DOWN}, gone=THIRD)
     assert one_down.led().holds
     complete = one_down.complete()
-    assert not complete.holds
+    assert (complete.holds, complete.blamed) == (False, ("node3",))
     assert "node1 (127.0.0.1:15050) leads" in complete.text
     assert "node3: the master does not answer: mesos-master on node1: Connection refused" in complete.text
     assert complete.table is not None

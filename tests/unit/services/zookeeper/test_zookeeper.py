@@ -192,6 +192,8 @@ def test_problems_of_members_are_named() -> None:
     assert ensemble("leader", "follower", "follower").complete().holds
     outcome = ensemble("leader", "not serving", "no answer").complete()
     assert (outcome.holds, outcome.text) == (False, "node2: node2 is down; node3: node3 is down")
+    assert outcome.blamed == ("node2", "node3")
+    assert ensemble("not serving", "no answer", "no answer").led().blamed == ()
 
 
 @pytest.mark.parametrize(
