@@ -3,6 +3,7 @@
 import json
 from dataclasses import asdict
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -180,7 +181,7 @@ def test_the_row_of_the_hosts_has_no_tick_if_one_was_not_read():
 
 
 @pytest.mark.parametrize(("task_hosts", "apps"), [({"node1", "node2"}, "warning"), ({"node1"}, "ok")])
-def test_no_row_has_a_tick_while_it_counts_on_a_dead_host(task_hosts, apps):
+def test_no_row_has_a_tick_while_it_counts_on_a_dead_host(monkeypatch, task_hosts, apps):
     site = Site.parse("name: x\nhosts: [{name: node2, address: 192.0.2.2, roles: [docker]}]", Path("x.yml"))
     rows = (
         PartStatus("slaves", Severity.OK, "", {"node2": "active"}),
@@ -189,7 +190,11 @@ def test_no_row_has_a_tick_while_it_counts_on_a_dead_host(task_hosts, apps):
         PartStatus("MySQL", Severity.OK, "accepts logins", {}),
     )
     diagnosis = Diagnosis({UNREACHABLE.finding("node2", "no answer", address="192.0.2.2"): ()})
-    doubted = _doubt_rows_of_dead_hosts(rows, diagnosis, site, task_hosts)
+    cluster = SimpleNamespace(site=site)
+    monkeypatch.setattr("runbook.services.overview.status.list_task_hosts", lambda _: pytest.fail("no host is dead"))
+    assert _doubt_rows_of_dead_hosts(rows, Diagnosis({}), cluster) == rows
+    monkeypatch.setattr("runbook.services.overview.status.list_task_hosts", lambda _: task_hosts)
+    doubted = _doubt_rows_of_dead_hosts(rows, diagnosis, cluster)
     assert [row.state for row in doubted] == ["warning", apps, "warning", "ok"]
     assert doubted[2].summary == "answers; not checked from node2, which does not answer"
 
