@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from runbook._released import old_blame
 from runbook.errors import MAY_HAVE_CHANGED
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
@@ -35,12 +36,12 @@ def merged(failures: Iterable[Failure], addresses: Mapping[str, str]) -> list[Fa
     return causes
 
 
-def group_by_dead_host(failures: Sequence[Failure]) -> list[Failure]:
+def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]) -> list[Failure]:
     """Add the failures that follow from a dead host to the finding on that host, and return the remaining ones."""
     findings = [failure for failure in failures if failure.is_dead_host]
     remaining = []
     for failure in failures:
-        cause = next((finding for finding in findings if _is_explained(failure, finding.hosts)), None)
+        cause = _find_explanation(failure, findings, addresses)
         if cause is None:
             remaining.append(failure)
             continue
@@ -56,11 +57,16 @@ def group_by_dead_host(failures: Sequence[Failure]) -> list[Failure]:
     return remaining
 
 
-def _is_explained(failure: Failure, dead: Sequence[str]) -> bool:
-    """Return whether a failed check, or a step without an answer, blames dead hosts and no other."""
+def _find_explanation(failure: Failure, findings: Sequence[Failure], addresses: Mapping[str, str]) -> Failure | None:
+    """Return the finding on the dead hosts that a failed check, or a step without an answer, blames alone."""
     if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
-        return False
-    return bool(failure.blamed) and failure.blamed.issubset(dead)
+        return None
+    for finding in findings:
+        if failure.is_of_old_format:
+            old_blame.blame_dead_hosts(failure, set(finding.hosts), addresses)
+        if failure.blamed and failure.blamed.issubset(finding.hosts):
+            return finding
+    return None
 
 
 def _is_another_gate(failure: Failure, cause: Failure) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -25,21 +25,14 @@ _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 """How older records begin the reason why a chapter died."""
 
 
-def failures_of(record: ShownRecord, addresses: Mapping[str, str] | None = None) -> Iterator[Failure]:
-    """Yield the failures in the order of the chapters. `addresses`, by host name, serve to read old records."""
+def failures_of(record: ShownRecord) -> Iterator[Failure]:
+    """Yield the failures in the order of the chapters."""
     history = record.history
-    failures: list[Failure] = []
-    of_old_formats: list[Failure] = []
     for chapter in history.last_runs:
         if chapter.outcome.is_failure:
-            of_sections = [failure for section in chapter.counted for failure in _of_section(record, chapter, section)]
-            failures += [*of_sections, *_of_ending(record, chapter)]
-            if chapter.format <= old_blame.LAST_FORMAT:
-                of_old_formats += of_sections
-    dead = {host for failure in failures if failure.is_dead_host for host in failure.hosts}
-    for failure in of_old_formats:
-        old_blame.blame_dead_hosts(failure, dead, addresses or {})
-    yield from failures
+            for section in chapter.counted:
+                yield from _of_section(record, chapter, section)
+            yield from _of_ending(record, chapter)
     for reason in dict.fromkeys(filter(None, [history.interruption, history.stopped])):
         yield _of_text(reason)
 
@@ -96,6 +89,7 @@ def _of_section(record: ShownRecord, chapter: ChapterHistory, section: SectionHi
     for failure in failures:
         failure.places = [_place(chapter, section)]
         if chapter.format <= old_blame.LAST_FORMAT:
+            failure.is_of_old_format = True
             failure.blamed = old_blame.find_blamed(failure, record.history.hosts)
     failures = _with_findings(record, failures, _findings(record, chapter, section))
     for failure in failures:

@@ -24,9 +24,9 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield an entry for each cause, what is unknown or unfinished, and the next commands."""
     history = record.history
     addresses = {host["name"]: host.get("address", "") for host in history.opened["parameters"]["hosts"]}
-    failures = merged(failures_of(record, addresses), addresses)
+    failures = merged(failures_of(record), addresses)
     if not record.verbose:
-        failures = group_by_dead_host(failures)
+        failures = group_by_dead_host(failures, addresses)
     for failure in failures:
         yield from _entry(record, failure)
     yield from (Line(text, style="yellow", literal=True, link="failures") for text in _unknown(record))

@@ -109,9 +109,8 @@ class Registrations:
             return CheckOutcome(True, text, hint=hint)
         if not missing and not lost:
             hint = "when its maintenance is over, run the operation return_slaves"
-        return CheckOutcome(False, "; ".join(problems), self.table(hosts).shown, hint).blaming(
-            *missing, *lost, *deactivated
-        )
+        outcome = CheckOutcome(False, "; ".join(problems), self.table(hosts).shown, hint)
+        return outcome.blaming(*missing, *lost, *deactivated)
 
     def table(self, hosts: Sequence[str] | None = None) -> Table:
         """Return the slaves on `hosts` (host names; default: all), with a column for each amount.
