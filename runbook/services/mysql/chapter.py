@@ -264,7 +264,10 @@ class MySql(ChapterWithApps):
             return session.catalog(*self._schemas)
 
     def _in_container(self, place: Placement, account: Account) -> MySqlCatalog:
-        container = DataHost.ask(self.hosts()).of_task(place.task)
+        host = DataHost.ask(self.hosts())
+        if host.problem is not None:
+            raise host.problem
+        container = host.of_task(place.task)
         script = exec_script(container.id, self.site.mysql.container_port, account, self._schemas)
         output = self.hosts().only(place.host).run(script)[place.host]
         return read_catalog(output, f"the client in container {container.short}")

@@ -21,6 +21,7 @@ import pandas as pd
 from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.silence import list_silent_hosts
 from runbook.services.common.host_data import SANDBOX
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.client import Marathon
@@ -74,9 +75,12 @@ class Placement:
         running = [task for task in listed if task.runs and (index is None or task.ports)]
         if not running:
             others = ", ".join(f"{task.id} is {task.state}" for task in listed)
-            raise NotReady(
+            error = NotReady(
                 f"no task of {name} runs{others and f': {others}'}", "deploy it (section 6.2), or run the diagnosis"
             )
+            if site.having("mesos_slave") and data_host(site).name in list_silent_hosts():  # it can run nowhere else
+                error.blaming(data_host(site).name)
+            raise error
         task = max(running, key=lambda task: seconds(task.started_at) or 0.0)
         address = next((host.address for host in site.hosts if host.name == task.host), task.host)
         port = site.mysql.container_port
