@@ -56,6 +56,11 @@ def find_offered_chapter(command: str) -> str | None:
     return offer[1] if offer else None
 
 
+def list_blamed(self: Failure, hosts: Collection[str]) -> set[str]:
+    """`find_blamed` as the method that `Failure` had."""
+    return set(find_blamed(self, hosts))
+
+
 def blames_only_silent_hosts(text: str) -> bool:
     """Return whether a text, such as the evidence of a check, names a silent host, and lists no problem of another."""
     from runbook.remote.ssh.silence import _read_all
