@@ -103,7 +103,7 @@ def security_of(access: FleetAccess, option: str = "--scheduler") -> Security:
     return Security(require_encryption=True, tls_ca_file=access.tls_ca, **roles)
 
 
-def _resolved(address: str) -> tuple[socket.AddressFamily, str]:
+def _resolve_host(address: str) -> tuple[socket.AddressFamily, str]:
     """Return the family and one IP address of the host in a Dask address, IPv4 if it has both. Raises OSError."""
     try:
         answers = socket.getaddrinfo(urlsplit(address).hostname, None, type=socket.SOCK_STREAM)
@@ -113,24 +113,24 @@ def _resolved(address: str) -> tuple[socket.AddressFamily, str]:
     return family, str(host)
 
 
-def _binding(address: str) -> dict[str, Any]:
+def _build_listen_arguments(address: str) -> dict[str, Any]:
     """Return the arguments with which a Dask server listens at exactly one IP address, and serves HTTP on loopback.
 
     Without a host Dask listens on all interfaces, and with a name on all of its addresses, yet it reports only one.
     Raises OSError, also for an address beyond loopback without TLS.
     """
-    parts, host = urlsplit(address), unparse_host_port(_resolved(address)[1])
+    parts, host = urlsplit(address), unparse_host_port(_resolve_host(address)[1])
     if not is_protected(f"{parts.scheme}://{host}"):
         raise OSError(f"{host} is not on loopback, and needs TLS")
     return {"protocol": parts.scheme, "host": host, "port": parts.port, **NO_HTTP}
 
 
-async def _address_towards(scheduler: str, report: Callable[[str], None]) -> str:
+async def _find_own_address(scheduler: str, report: Callable[[str], None]) -> str:
     """Return the address of this machine that leads to the scheduler, with port 0. Wait until there is a route."""
     parts, reported = urlsplit(scheduler), ""
     while True:
         try:
-            family, host = _resolved(scheduler)
+            family, host = _resolve_host(scheduler)
             with socket.socket(family, socket.SOCK_DGRAM) as probe:
                 probe.connect((host, parts.port))  # selects a route, and sends nothing
                 return f"{parts.scheme}://{unparse_host_port(probe.getsockname()[0])}:0"
@@ -142,7 +142,7 @@ async def _address_towards(scheduler: str, report: Callable[[str], None]) -> str
 
 
 @contextmanager
-def _configured() -> Iterator[str]:
+def _configure_dask() -> Iterator[str]:
     """Apply the settings, and keep Dask's log off the terminal. Yield a directory for a worker's scratch files."""
     with ExitStack() as stack:
         stack.enter_context(dask.config.set(SETTINGS))
@@ -159,7 +159,7 @@ def connected(access: FleetAccess, directory: Path, outputs: Path) -> Iterator[C
     Without a scheduler in `access`, this process is scheduler and worker, and its sites run in `directory` and write
     to `outputs`. They use TLS with a key of their own, since other users of the machine can reach loopback.
     """
-    with _configured() as scratch, ExitStack() as stack:
+    with _configure_dask() as scratch, ExitStack() as stack:
         if access.scheduler:
             address, security = access.scheduler, security_of(access)
         else:
@@ -186,11 +186,11 @@ def connected(access: FleetAccess, directory: Path, outputs: Path) -> Iterator[C
             raise SchedulerLost(
                 f"{address}: no connection to the scheduler: {error.__cause__ or error}", hint
             ) from None
-        stack.callback(_close, client)
+        stack.callback(_close_client, client)
         yield client
 
 
-def _close(client: Client) -> None:
+def _close_client(client: Client) -> None:
     with suppress(OSError):  # the run is recorded, and a scheduler that does not answer must not hide its result
         client.close(timeout=5)
 
@@ -203,11 +203,11 @@ def serve_scheduler(access: FleetAccess, ready: Callable[[str], None]) -> None:
     security = security_of(access, "ADDRESS")
 
     async def serve() -> None:
-        async with Scheduler(security=security, **_binding(access.scheduler)) as scheduler:
+        async with Scheduler(security=security, **_build_listen_arguments(access.scheduler)) as scheduler:
             ready(scheduler.listen_address)
             await scheduler.finished()
 
-    with _configured(), _listening(access.scheduler):
+    with _configure_dask(), _explain_start_errors(access.scheduler):
         asyncio.run(serve())
 
 
@@ -226,9 +226,10 @@ def serve_worker(
         security_of(msgspec.structs.replace(access, scheduler=address), "--listen")
 
     async def serve(station: Station, scratch: str) -> None:
+        """Start a worker and report its address. Start a new one whenever it ends."""
         while True:
             report(f"waiting for {access.scheduler}")
-            binding = _binding(address or await _address_towards(access.scheduler, report))
+            binding = _build_listen_arguments(address or await _find_own_address(access.scheduler, report))
             name = f"{socket.gethostname()}-{secrets.token_hex(2)}"
             worker = Worker(
                 access.scheduler,
@@ -248,12 +249,16 @@ def serve_worker(
                 report(f"{name} has joined at {where}, for {plural(slots, 'site')} at once")
                 await worker.finished()
 
-    with _configured() as scratch, closing(Station(Path.cwd(), outputs)) as station, _listening(listen or "worker"):
+    with (
+        _configure_dask() as scratch,
+        closing(Station(Path.cwd(), outputs)) as station,
+        _explain_start_errors(listen or "worker"),
+    ):
         asyncio.run(serve(station, scratch))
 
 
 @contextmanager
-def _listening(address: str) -> Iterator[None]:
+def _explain_start_errors(address: str) -> Iterator[None]:
     try:
         yield
     except (OSError, RuntimeError) as error:  # Dask wraps the error of a start

@@ -1,4 +1,4 @@
-"""The commands with which a run that is not complete goes on, for the terminal and for its page."""
+"""Build the commands that continue an unfinished fleet run, for the terminal and the run's page."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ def ways_on(history: FleetHistory, directory: Path) -> Iterator[WayOn]:
     unplanned = history.unplanned
     skipped = [state.site.name for state in history.having(LEFT_OUT) if state.site.name not in unplanned]
     if not all(state.is_done for state in history.included):
-        resume += _skipping(skipped)
+        resume += _format_skip_options(skipped)
         if history.waiting:
             resume += f" --approve-wave {history.waiting}"
-        yield from _continuing(history, resume)
+        yield from _list_resume_commands(history, resume)
     elif skipped:
         yield WayOn(f"to catch up {first(skipped, NAMED)}", resume)
     if unplanned:
@@ -61,7 +61,8 @@ def needed_budget(history: FleetHistory) -> int:
     return max(needed, errors) if is_blocked or budget.exceeded(errors) else 0
 
 
-def _continuing(history: FleetHistory, resume: str) -> Iterator[WayOn]:
+def _list_resume_commands(history: FleetHistory, resume: str) -> Iterator[WayOn]:
+    """Yield `resume` and, if errors block the run, its variants that skip or tolerate the failed sites."""
     needed = needed_budget(history)
     if not needed:
         yield WayOn("to continue", resume)
@@ -73,11 +74,11 @@ def _continuing(history: FleetHistory, resume: str) -> Iterator[WayOn]:
         yield WayOn(
             f"this run may have changed {first(changed, NAMED)}: find the cause before you change further sites"
         )
-    yield WayOn(f"to continue without {names}", resume + _skipping(failed))
+    yield WayOn(f"to continue without {names}", resume + _format_skip_options(failed))
     sites = len(history.included)
     allowed = "every site" if needed >= sites else f"{needed:,} of {sites:,} sites"
     yield WayOn(f"to continue and allow {allowed} to fail", f"{resume} --max-errors {needed}")
 
 
-def _skipping(names: Iterable[str]) -> str:
+def _format_skip_options(names: Iterable[str]) -> str:
     return "".join(f" --skip {shlex.quote(name)}" for name in names)

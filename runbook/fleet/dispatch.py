@@ -1,4 +1,4 @@
-"""Send the sites of a wave to workers, and record how each ends.
+"""Send the sites of a wave to workers, and record how each ends. A *station* is a worker's machine and `outputs/`.
 
 Dask may run a task again, and cannot tell a dead worker from one that is cut off. So Dask chooses nothing here. The
 journal names a site's station before the first job is sent, and all jobs of the site go to that station, which looks
@@ -83,31 +83,31 @@ class Dispatcher:
         self._ended: queue.SimpleQueue[SentJob] = queue.SimpleQueue()
         self._losses: Counter[str] = Counter()
         self._looked = -LOOK
-        client.subscribe_topic(self._history.name, self._announced)
+        client.subscribe_topic(self._history.name, self._store_running_chapter)
 
     def run(self, sites: Sequence[SiteState]) -> None:
         """Run sites until all have ended, or no further one may start. Raises SchedulerLost and RecordError."""
         self._waiting, self._unserved = {}, {}
         self._doubtful = {state.site.name for state in sites if not state.is_new}
         for state in sorted(sites, key=lambda state: state.is_new):
-            self._queue_of(state).append(state)
+            self._select_queue(state).append(state)
         while self._sent or any(sites and self._may_start(sites[0]) for sites in self._waiting.values()):
-            self._look()
+            self._check_workers()
             for destination, waiting in self._waiting.items():
-                self._start(destination, waiting)
+                self._start_waiting_sites(destination, waiting)
             with suppress(queue.Empty):
-                self._conclude(self._ended.get(timeout=LOOK))
+                self._collect_answer(self._ended.get(timeout=LOOK))
                 while True:  # all errors count before the next site starts
-                    self._conclude(self._ended.get_nowait())
+                    self._collect_answer(self._ended.get_nowait())
 
     def give_up(self, reason: str) -> None:
-        """Record the sites that run as unknown."""
+        """Record every running site as unknown in the journal, and stop waiting for it."""
         for sent in list(self._sent.values()):
-            self._finish(sent.state, SiteResult.unknown(reason))
+            self._record_result(sent.state, SiteResult.unknown(reason))
 
     # starting
 
-    def _queue_of(self, state: SiteState) -> deque[SiteState]:
+    def _select_queue(self, state: SiteState) -> deque[SiteState]:
         bound = state.station or (state.site.plan.station if state.site.plan else "")
         is_question = self._history.order.command in QUESTIONS  # may be asked again anywhere
         return self._waiting.setdefault(Destination(state.site.worker, "" if is_question else bound), deque())
@@ -120,7 +120,8 @@ class Dispatcher:
         errors = len(self.errors) + (len(self._doubtful) if state.is_new else 0)
         return not self._stop.signal and (state.site.name in self._losses or not self.budget.exceeded(errors))
 
-    def _start(self, destination: Destination, waiting: deque[SiteState]) -> None:
+    def _start_waiting_sites(self, destination: Destination, waiting: deque[SiteState]) -> None:
+        """Send sites from `waiting` to free workers. Fail them if no worker has joined within the timeout."""
         reaching = self._roster.reaching(destination.resource)
         workers = [worker for worker in reaching if not worker.refusal and destination.station in ("", worker.station)]
         if workers or not waiting:
@@ -129,15 +130,17 @@ class Dispatcher:
             while waiting and self._may_start(waiting[0]):
                 self._fail_without_worker(waiting.popleft(), destination, reaching)
         while workers and waiting and self._may_start(waiting[0]):
-            if 0 < self._history.access.parallel <= len(self._sent) or not (worker := self._free(workers, waiting[0])):
+            if 0 < self._history.access.parallel <= len(self._sent) or not (
+                worker := self._find_free_worker(workers, waiting[0])
+            ):
                 break
-            self._send(waiting.popleft(), worker)
+            self._send_job(waiting.popleft(), worker)
 
     @property
     def _timeout(self) -> int:
         return self._history.access.worker_timeout
 
-    def _free(self, workers: list[FleetWorker], state: SiteState) -> FleetWorker | None:
+    def _find_free_worker(self, workers: list[FleetWorker], state: SiteState) -> FleetWorker | None:
         """Return the least busy worker that can start a site now.
 
         Closed networks often have the same addresses, and on one machine the applies of such sites lock each other out.
@@ -154,6 +157,7 @@ class Dispatcher:
         return min(free, key=lambda worker: busy[worker] / worker.slots, default=None)
 
     def _fail_without_worker(self, state: SiteState, destination: Destination, reaching: list[FleetWorker]) -> None:
+        """Record that a site found no worker. If it had an earlier job, keep that result and add the reason."""
         wanted = f"with the resource {destination.resource}" if destination.resource else "without a resource"
         missing = f"no worker {wanted} joined"
         if destination.station:
@@ -163,11 +167,12 @@ class Dispatcher:
         )
         reason = f"{missing} within {self._timeout} s{''.join(refusals)}"
         if state.jobs and state.result is not None:  # what is known of its earlier jobs stays true
-            self._finish(state, msgspec.structs.replace(state.result, reason=f"{state.result.reason}; {reason}"))
+            self._record_result(state, msgspec.structs.replace(state.result, reason=f"{state.result.reason}; {reason}"))
         else:
-            self._finish(state, SiteResult.refused(reason))
+            self._record_result(state, SiteResult.refused(reason))
 
-    def _send(self, state: SiteState, worker: FleetWorker) -> None:
+    def _send_job(self, state: SiteState, worker: FleetWorker) -> None:
+        """Record the site's start in the journal, submit its next job to `worker`, and add it to `_sent`."""
         name, order = state.site.name, self._history.order
         record_name = state.record if state.has_record else record.new_name(name)
         job = SiteJob(
@@ -199,14 +204,17 @@ class Dispatcher:
 
     # ending
 
-    def _look(self) -> None:
-        """Notice workers that joined or were lost, and a request to interrupt."""
+    def _check_workers(self) -> None:
+        """Refresh the roster, and requeue the sites of lost workers.
+
+        After a second signal, interrupt all sites. Does nothing within `LOOK` seconds of the last check.
+        """
         if time.monotonic() - self._looked < LOOK:
             return
         self._roster.refresh()
         self._looked = time.monotonic()
         for sent in [sent for sent in self._sent.values() if not sent.worker.is_alive]:
-            self._lose(sent, f"the worker {sent.worker.name} was lost")
+            self._requeue_lost_site(sent, f"the worker {sent.worker.name} was lost")
         if self._stop.is_urgent and self._sent:  # at each look: a job may not have had its process yet
             workers = list({sent.worker.address for sent in self._sent.values()})
             with suppress(OSError):  # a worker or scheduler that does not answer is noticed at the next look
@@ -214,12 +222,13 @@ class Dispatcher:
                     station.interrupt, self._history.name, workers=workers, on_error="ignore", callback_timeout=ANSWER
                 )
 
-    def _announced(self, event: tuple[float, list[str]]) -> None:
+    def _store_running_chapter(self, event: tuple[float, list[str]]) -> None:
         name, chapter = event[1]
         if name in self._sent:
             self._history.states[name].doing = chapter
 
-    def _conclude(self, sent: SentJob) -> None:
+    def _collect_answer(self, sent: SentJob) -> None:
+        """Record the result of an ended job. If it gave no answer, treat its site as lost."""
         if self._sent.get(sent.state.site.name) is not sent:  # it was given up
             return
         try:
@@ -227,20 +236,26 @@ class Dispatcher:
         except (Exception, CancelledError) as error:  # noqa: BLE001 (Dask's errors, and whatever the task raised)
             self._roster.refresh()  # names a lost scheduler as the cause, and keeps the next job from a dead worker
             if isinstance(error, KilledWorker) or not sent.worker.is_alive:
-                self._lose(sent, f"the worker {sent.worker.name} was lost")
+                self._requeue_lost_site(sent, f"the worker {sent.worker.name} was lost")
             else:
-                self._lose(sent, f"no answer from the worker {sent.worker.name}: {str(error) or type(error).__name__}")
+                self._requeue_lost_site(
+                    sent, f"no answer from the worker {sent.worker.name}: {str(error) or type(error).__name__}"
+                )
         else:
-            self._finish(sent.state, self._result(sent.state, answer))
+            self._record_result(sent.state, self._fetch_result(sent.state, answer))
 
-    def _lose(self, sent: SentJob, reason: str) -> None:
-        """Record a site as unknown, and send it again: its station continues it, or reports how it ended."""
-        self._finish(sent.state, SiteResult.unknown(reason))
+    def _requeue_lost_site(self, sent: SentJob, reason: str) -> None:
+        """Record a site as unknown, and queue it again, at most `MOST_LOSSES` times.
+
+        Its station then continues it, or reports how it ended.
+        """
+        self._record_result(sent.state, SiteResult.unknown(reason))
         self._losses[sent.state.site.name] += 1
         if self._losses[sent.state.site.name] <= MOST_LOSSES:
-            self._queue_of(sent.state).appendleft(sent.state)
+            self._select_queue(sent.state).appendleft(sent.state)
 
-    def _result(self, state: SiteState, answer: SiteAnswer) -> SiteResult:
+    def _fetch_result(self, state: SiteState, answer: SiteAnswer) -> SiteResult:
+        """Return a site's result from the worker's answer. Fetch and verify the record that it names, if any."""
         if answer.result is not None:
             return answer.result
         if not answer.sha256:
@@ -249,7 +264,7 @@ class Dispatcher:
             return SiteResult.unknown(f"the worker reported the record {answer.record!r}, which is not of this run")
         directory = records_of(state.site.name, self._outputs) / answer.record
         try:
-            self._receive(directory, answer.sha256)
+            self._receive_record(directory, answer.sha256)
             result = SiteResult.of(directory, answer.sha256)
         except RecordError as error:
             return SiteResult.unknown(f"could not fetch its record: {error}")
@@ -257,8 +272,8 @@ class Dispatcher:
             return msgspec.structs.replace(result, outcome=UNHEALTHY, status=1, reason="; ".join(answer.worsened))
         return msgspec.structs.replace(result, reason=answer.error) if answer.error else result
 
-    def _receive(self, directory: Path, sha256: str) -> None:
-        """Verify a site's record, after fetching it if there is a store. Raises RecordError."""
+    def _receive_record(self, directory: Path, sha256: str) -> None:
+        """Verify a site's record. With a store, first fetch it, and then update the index. Raises RecordError."""
         if self._store is None:
             transfer.require_intact(directory, sha256)
             return
@@ -270,7 +285,8 @@ class Dispatcher:
         except (OSError, RecordError) as error:
             self._fleet.note(f"{site.name}: {index.INDEX} was not updated: {error}")
 
-    def _finish(self, state: SiteState, result: SiteResult) -> None:
+    def _record_result(self, state: SiteState, result: SiteResult) -> None:
+        """Write a site's result to the journal, release its Dask task, and update `errors`."""
         if sent := self._sent.pop(state.site.name, None):
             sent.future.release()  # Dask forgets the task, and does not start it if it has not yet
         self._fleet.add("site_finished", site=state.site.name, result=result)

@@ -1,4 +1,4 @@
-"""The state of a cluster: as the answer to `check` and `status`, and before and after a change."""
+"""Read a cluster's health: for `fleet check` and `fleet status`, and before and after a change."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def check(site: Site) -> SiteResult:
 
 
 def states(site: Site) -> dict[str, str]:
-    """Return the state of each part of the cluster, and as `PART: NAME` of each host or app that is not well."""
+    """Return the state of each part of the cluster, and as `PART: NAME` of each unhealthy host or app."""
     parts = ClusterStatus.ask(site).parts
     ill = {f"{part.part}: {name}": state for part in parts for name, state in part.ill.items()}
     return {part.part: part.state.value for part in parts if part.is_seen} | ill
@@ -65,6 +65,7 @@ def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tupl
     accepted = Severity.WARNING if may_reduce else Severity.OK
 
     def is_worse(part: PartStatus) -> bool:
+        """Return whether a part is in a worse state than before, or has a further unhealthy host or app."""
         # A row that is new, or was not seen, must work now. With less than it should have, it may have done so before.
         if part.part not in before:
             return part.state is Severity.PROBLEM
@@ -74,11 +75,11 @@ def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tupl
         further = any(f"{part.part}: {name}" not in before for name in part.ill)
         return further and not may_reduce and earlier != Severity.UNKNOWN
 
-    def lines() -> tuple[str, ...]:
+    def list_worse_parts() -> tuple[str, ...]:
         result = ClusterStatus.ask(site)
         worse = [f"{part.part} is worse than before: {part.summary}" for part in filter(is_worse, result.parts)]
         if "hosts" in before and all(part.part != "hosts" for part in result.parts):
             worse.append(f"the hosts can no longer be read: {'; '.join(result.not_seen)}")
         return tuple(worse)
 
-    return poll(lines, until=lambda worse: not worse, seconds=SETTLING, interval=2.0)
+    return poll(list_worse_parts, until=lambda worse: not worse, seconds=SETTLING, interval=2.0)

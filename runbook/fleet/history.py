@@ -102,7 +102,7 @@ class FleetHistory:
         return history
 
     def add(self, entry: Entry) -> None:
-        """Add the entry that follows in the journal."""
+        """Update the run and the states of its sites from the next entry of the journal."""
         self.finished = entry["time"]
         self.format = entry.get("format", self.format)
         match entry["event"]:
@@ -148,7 +148,7 @@ class FleetHistory:
                 self.stopped, self.waiting, self.closed = entry["stopped"], entry["waiting"], True
 
     def abandon(self) -> None:
-        """Take it that the command has ended: a site without a result is unknown, not running."""
+        """Set the result of each running site to unknown, because the fleet command has ended."""
         for state in self.having(RUNNING):
             state.result = SiteResult.unknown("the fleet command ended before it had the result")
 

@@ -1,4 +1,4 @@
-"""What a station remembers of the jobs of a site, apart from its records, which an operator may delete."""
+"""Log the jobs of a site on its station. The log is kept apart from the records, which an operator may delete."""
 
 from __future__ import annotations
 

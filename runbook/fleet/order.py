@@ -60,12 +60,12 @@ class FleetOrder(msgspec.Struct, frozen=True, kw_only=True):
     def parameters_of(self, site: str) -> dict[str, Any]:
         """Return the parameters of the operation for the site with this name."""
 
-        def filled(value: Any) -> Any:
+        def insert_site_name(value: Any) -> Any:
             if isinstance(value, list):
-                return [filled(item) for item in value]
+                return [insert_site_name(item) for item in value]
             return value.replace("{site}", site) if isinstance(value, str) else value
 
-        return {name: filled(value) for name, value in self.options.get("parameters", {}).items()}
+        return {name: insert_site_name(value) for name, value in self.options.get("parameters", {}).items()}
 
 
 class SitePlan(msgspec.Struct, frozen=True):

@@ -17,10 +17,12 @@ HERE = Path(__file__).parent
 def render(history: FleetHistory, directory: Path) -> str:
     """Return the page of a closed run, whose record is in `directory`."""
     ways = list(ways_on(history, directory))
-    return templates.render("report", HERE, run=history, ways=ways, link=_link, mark=mark_of, plural=plural)
+    return templates.render(
+        "report", HERE, run=history, ways=ways, link=_build_report_link, mark=mark_of, plural=plural
+    )
 
 
-def _link(state: SiteState) -> str:
-    """Return the address of a site's report from that of the run; empty if no record was fetched."""
+def _build_report_link(state: SiteState) -> str:
+    """Return the path of a site's report, relative to the run's page; empty if no record was fetched."""
     name = state.result.record if state.result else ""
     return f"../../sites/{state.site.name}/{name}/{REPORT}" if name else ""

@@ -48,7 +48,7 @@ class FleetRun:
 
     @classmethod
     def find_fitting(cls, reference: str, outputs: str | Path, fits: Callable[[FleetOrder], bool]) -> Self:
-        """Like `find`, but `last` is the newest run whose order `fits`, if there is one.
+        """Return the run that `reference` names. `last` is the newest run whose order `fits`, if there is one.
 
         Raises RecordError also if a newer run cannot be read: it may be the one that is meant.
         """
@@ -97,12 +97,12 @@ class FleetRun:
     def causes(self) -> Table:
         """Return a row for each cause of drift, with the number and the names of its sites."""
         rows = [(cause, len(names), ", ".join(names)) for cause, names in self.history().causes.items()]
-        return _table(rows, ["cause", "count", "sites"], "differences by cause")
+        return _build_count_table(rows, ["cause", "count", "sites"], "differences by cause")
 
     def versions(self) -> Table:
         """Return a row for each program and version, with the number and the names of its sites."""
         rows = [(*key, len(names), ", ".join(names)) for key, names in self.history().versions.items()]
-        return _table(rows, ["program", "version", "count", "sites"], "versions")
+        return _build_count_table(rows, ["program", "version", "count", "sites"], "versions")
 
     def faults(self) -> list[str]:
         """Return a line for each modification of this record and of the records of its sites. Every byte is read."""
@@ -111,7 +111,7 @@ class FleetRun:
             faults.append(f"{summary}: {verification.UNFINISHED}")
         for name, state in history.states.items():
             if state.result and state.result.record:
-                faults += _faults(records_of(name, self.outputs) / state.result.record, state.result.sha256)
+                faults += _list_record_faults(records_of(name, self.outputs) / state.result.record, state.result.sha256)
         return faults
 
     def __repr__(self) -> str:
@@ -119,7 +119,8 @@ class FleetRun:
         return f"{history.name}: {history.outcome}: {tables.counts(history)}"
 
 
-def _faults(directory: Path, sha256: str) -> Iterator[str]:
+def _list_record_faults(directory: Path, sha256: str) -> Iterator[str]:
+    """Yield a line for each fault of a site's record: removed, modified, or without an attempt of this digest."""
     if not directory.exists():
         yield f"{directory}: removed"
         return
@@ -130,7 +131,7 @@ def _faults(directory: Path, sha256: str) -> Iterator[str]:
         yield f"{directory}: not the record that the fleet run received"
 
 
-def _table(rows: Sequence[tuple[object, ...]], columns: list[str], caption: str) -> Table:
+def _build_count_table(rows: Sequence[tuple[object, ...]], columns: list[str], caption: str) -> Table:
     import pandas as pd
 
     from runbook.views.tables import Table

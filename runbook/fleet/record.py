@@ -66,7 +66,7 @@ class FleetRecord:
 
     @classmethod
     def claim(cls, directory: Path) -> Self:
-        """Take an earlier run over, without writing yet. Raises RecordError also if its record was modified."""
+        """Lock an earlier run and return its record, without writing. Raises RecordError also if it was modified."""
         claimed = cls(directory)
         try:
             claimed.history = read(directory)
@@ -79,7 +79,7 @@ class FleetRecord:
         return claimed
 
     def resume(self, access: FleetAccess, max_errors: str) -> None:
-        """Begin the next attempt of a claimed run."""
+        """Begin the next attempt of a claimed run: delete its page and `fleet.json`, and append `run_resumed`."""
         for name in (SUMMARY, REPORT):  # first, so that neither describes an earlier state
             with files.writing(self.directory / name):
                 (self.directory / name).unlink(missing_ok=True)
@@ -87,7 +87,7 @@ class FleetRecord:
         self.add("run_resumed", format=FORMAT, **record.origin(), access=access, max_errors=max_errors)
 
     def add(self, event: str, **fields: Any) -> None:
-        """Append an event to the journal, and sync it."""
+        """Append an event to the journal with secrets masked, sync it, update `history`, and call `listener`."""
         entry = self._journal.append({"event": event, **redact_data(msgspec.to_builtins(fields))})
         self.history.add(entry)
         self.listener(entry)

@@ -17,9 +17,9 @@ from runbook.records.history import History
 from runbook.records.section_history import describe_gate, expected_gates
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
-"""The states of a site besides the outcomes of records. `unhealthy`: the run ended well, the cluster works worse."""
+"""The states of a site besides the outcomes of records. `unhealthy`: the run succeeded, but the cluster got worse."""
 LEFT_OUT = "left out"
-"""The state of a site that `--skip` names. It is not `skipped`, which is the outcome of a record that ended well."""
+"""The state of a site that `--skip` names. It is not `skipped`, which is the outcome of a successful record."""
 STATUSES = (0, 3, 1, 4)
 """Exit statuses from best to worst: none, drift, failed, died or unknown."""
 
@@ -68,7 +68,9 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return the result in a closed record. Raises RecordError."""
         history = record.history_of(directory)
         counts = history.counts
-        failures = [f"{_subject(chapter.number)} {chapter.outcome}: {reason}" for chapter, reason in history.failures]
+        failures = [
+            f"{_name_chapter(chapter.number)} {chapter.outcome}: {reason}" for chapter, reason in history.failures
+        ]
         versions: dict[str, set[str]] = {}
         for program, version in (item for of_host in history.versions.values() for item in of_host.items()):
             versions.setdefault(program, set()).add(version)
@@ -80,7 +82,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             sha256,
             changed=counts["changed"],
             differing=counts["would_change"] + counts.get("may_change", 0),
-            causes=tuple(dict.fromkeys(_causes(history, directory))),
+            causes=tuple(dict.fromkeys(_list_causes(history, directory))),
             gates=tuple(map(describe_gate, expected_gates(history.sections))),
             costs=tuple(map(str, expected_approvals(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),
@@ -103,12 +105,13 @@ def _has_started_change(directory: Path) -> bool:
     return any(entry["event"] == "change_started" for entry in journal.read(directory / journal.NAME))
 
 
-def _subject(number: str) -> str:
+def _name_chapter(number: str) -> str:
     """Return `chapter 0`, since a bare number reads as a count; for an operation, its name."""
     return f"chapter {number}" if is_chapter_number(number[:1]) else number
 
 
-def _causes(history: History, directory: Path) -> Iterator[str]:
+def _list_causes(history: History, directory: Path) -> Iterator[str]:
+    """Yield a line, without host names, for each step that differs, failed check, and finding of drift."""
     for section in (section for chapter in history.last_runs for section in chapter.counted):
         place = f"{section.number} {section.title}".strip()
         for event in (*section.steps, *section.checks):
@@ -118,10 +121,10 @@ def _causes(history: History, directory: Path) -> Iterator[str]:
             elif outcome is Outcome.FAILED and event["event"] == "check":
                 yield f"{place}: does not hold: {event['name']}"
         if section.drift:
-            yield from _findings(directory, section.number) or [place]
+            yield from _read_finding_causes(directory, section.number) or [place]
 
 
-def _findings(directory: Path, section: str) -> list[str]:
+def _read_finding_causes(directory: Path, section: str) -> list[str]:
     """Return the causes of the findings with which a section of an operation has reported its drift."""
     from runbook.records import results  # imports pandas
 

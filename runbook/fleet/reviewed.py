@@ -73,7 +73,7 @@ class FleetPlan:
         """
         approved, problems = [], []
         for site in sites:
-            obstacle = self._obstacle(site)
+            obstacle = self._explain_missing_plan(site)
             if not obstacle:
                 state = self.history.states[site.name]
                 assert state.result is not None
@@ -87,7 +87,7 @@ class FleetPlan:
             raise ParameterError(problems)
         return approved
 
-    def _obstacle(self, site: FleetSite) -> str:
+    def _explain_missing_plan(self, site: FleetSite) -> str:
         """Return why the plan does not cover a site; empty if it does."""
         state = self.history.states.get(site.name)
         if state is None or not state.is_done:

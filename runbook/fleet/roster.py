@@ -60,7 +60,7 @@ class Roster:
         return [worker for worker in self._reaching.get(resource, ()) if worker.is_alive]
 
     def refresh(self) -> None:
-        """Ask the scheduler for its workers, and examine new ones. Raises SchedulerLost."""
+        """Update the roster from the scheduler: examine new workers, and mark lost ones. Raises SchedulerLost."""
         asked = time.monotonic()  # a pause of this process from here on is no silence of a worker
         try:
             if (scheduler := self._client.scheduler) is None or self._client.status != "running":
@@ -77,7 +77,7 @@ class Roster:
         joined = {
             key: data for key, data in present.items() if key not in self._workers and data["status"] == "running"
         }
-        self._workers |= self._examined(joined)
+        self._workers |= self._examine_workers(joined)
         self._reaching = {}
         for key, worker in self._workers.items():
             if worker.heartbeat != present[key]["last_seen"]:
@@ -87,10 +87,15 @@ class Roster:
                 if amount >= 1:  # what a site takes
                     self._reaching.setdefault(resource, []).append(worker)
 
-    def _examined(self, joined: Mapping[tuple[str, str], Mapping[str, Any]]) -> dict[tuple[str, str], FleetWorker]:
-        """Return the new workers; none if the scheduler fails, which the next `refresh` notices."""
+    def _examine_workers(
+        self, joined: Mapping[tuple[str, str], Mapping[str, Any]]
+    ) -> dict[tuple[str, str], FleetWorker]:
+        """Query the new workers, note each refused one, and return them all; none if the scheduler fails.
+
+        The next `refresh` notices that failure.
+        """
         try:
-            answers = run_concurrently(self._described, [address for address, _ in joined], name="describe")
+            answers = run_concurrently(self._query_worker, [address for address, _ in joined], name="describe")
         except OSError:
             return {}
         workers = {}
@@ -99,7 +104,7 @@ class Roster:
             if self._is_local:
                 label = socket.gethostname()
             worker = FleetWorker(address, label, data["resources"], data["nthreads"])
-            worker.refusal = self._refusal(address, answer)
+            worker.refusal = self._explain_refusal(address, answer)
             if worker.refusal:
                 self._note(f"the worker {worker.name} is refused: {worker.refusal}")
             else:
@@ -107,8 +112,11 @@ class Roster:
             workers[address, name] = worker
         return workers
 
-    def _described(self, address: str) -> Any:
-        """Ask one worker. In a call for several, one that cannot be reached would withhold the answers of all."""
+    def _query_worker(self, address: str) -> Any:
+        """Return one worker's answer to `station.describe`, or its error.
+
+        In a call for several, one that cannot be reached would withhold the answers of all.
+        """
         try:
             answers = self._client.run(
                 station.describe, workers=[address], on_error="return", callback_timeout=self.patience
@@ -117,7 +125,8 @@ class Roster:
             return TimeoutError(f"no answer within {ANSWER:.0f} s")
         return answers.get(address)
 
-    def _refusal(self, address: str, answer: object) -> str:
+    def _explain_refusal(self, address: str, answer: object) -> str:
+        """Return why a worker must get no site: no TLS, unreachable, or another runbook. Empty if it is usable."""
         if not is_protected(address):
             return UNPROTECTED.format(address)
         if isinstance(answer, OSError):

@@ -58,8 +58,8 @@ def start(
     Raises ParameterError and SchedulerLost before any site starts, and RecordError.
     """
     order = plan.order(order) if plan else order
-    store = _store(order, access)
-    loaded = _load(files or (plan.files if plan else ()), order, access)
+    store = _open_store(order, access)
+    loaded = _load_sites(files or (plan.files if plan else ()), order, access)
     waves.ErrorBudget.of(order, len(loaded.sites))
     sizes = waves.sizes(order, len(loaded.sites))
     if order.ask and not order.waves and not order.changes:
@@ -67,7 +67,7 @@ def start(
     skipping.validate(skip, [site.name for site in loaded.sites])
     chosen = iter(plan.approve(loaded.sites, skip) if plan else loaded.sites)
     name = record.new_name(order.command)
-    with _connected(access, store, name, Path.cwd(), outputs) as client, stopping.requested() as stop:
+    with _connect_to_scheduler(access, store, name, Path.cwd(), outputs) as client, stopping.requested() as stop:
         fleet = FleetRecord.begin(outputs, name, order, access, [list(islice(chosen, size)) for size in sizes])
         try:
             with display.lines_shown(fleet, console):
@@ -99,7 +99,7 @@ def resume(
         left = [state.site for name, state in history.states.items() if not state.is_done and name not in left_out]
         is_complete = (run.directory / SUMMARY).exists()  # the command may have been killed before it wrote that
         if is_complete and not left:
-            raise _nothing_to_resume(history, left_out)
+            raise _build_nothing_to_resume_error(history, left_out)
         changed = msgspec.structs.replace(history.access, **access)
         order = msgspec.structs.replace(history.order, max_errors=max_errors or history.order.max_errors)
         waves.ErrorBudget.of(order, len(history.states))
@@ -107,9 +107,12 @@ def resume(
             awaited = f"wave {history.waiting} is" if history.waiting else "no wave is"
             message = f"wave {approved_wave} is not waiting for approval: {awaited}"
             raise refusal("--approve-wave", message, "correct or remove it")
-        store, loaded = _store(order, changed), _unchanged(left, history, changed)
+        store, loaded = _open_store(order, changed), _load_unchanged_sites(left, history, changed)
         directory = Path(history.opened["directory"])
-        with _connected(changed, store, history.name, directory, run.outputs) as client, stopping.requested() as stop:
+        with (
+            _connect_to_scheduler(changed, store, history.name, directory, run.outputs) as client,
+            stopping.requested() as stop,
+        ):
             fleet.resume(changed, order.max_errors)
             with display.lines_shown(fleet, console):
                 skipping.leave_out(fleet, left_out)
@@ -121,7 +124,7 @@ def resume(
         fleet.release()
 
 
-def _nothing_to_resume(history: FleetHistory, left_out: Collection[str]) -> RecordError:
+def _build_nothing_to_resume_error(history: FleetHistory, left_out: Collection[str]) -> RecordError:
     cause, hint = f"its outcome is {history.outcome}", "start a new run"
     if left_out:
         cause, hint = f"all sites but {first(sorted(left_out), 5)} have ended well", "remove --skip"
@@ -130,8 +133,11 @@ def _nothing_to_resume(history: FleetHistory, left_out: Collection[str]) -> Reco
     return RecordError(f"{history.name}: nothing to resume: {cause}", hint)
 
 
-def _store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
-    """Return the store of a run. Raises ParameterError for anything in `access` that is missing or has no effect."""
+def _open_store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
+    """Validate `access`, and return its record store, or None.
+
+    Raises ParameterError for an option that is missing or has no effect.
+    """
     if access.scheduler:
         cluster.security_of(access)
     elif access.tls_ca or access.tls_cert or access.tls_key:
@@ -144,7 +150,8 @@ def _store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
     return RecordStore(access.store)
 
 
-def _load(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> sites.LoadedSites:
+def _load_sites(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> sites.LoadedSites:
+    """Validate the parameter files for this order, and return their sites. Raises ParameterError."""
     chosen = sites.notebooks_of(order)
 
     def examine(site: Site) -> None:
@@ -158,9 +165,9 @@ def _load(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> site
     return sites.load(sites.files_in(files), order, examine)
 
 
-def _unchanged(left: Sequence[FleetSite], history: FleetHistory, access: FleetAccess) -> sites.LoadedSites:
+def _load_unchanged_sites(left: Sequence[FleetSite], history: FleetHistory, access: FleetAccess) -> sites.LoadedSites:
     """Load the sites that are left to do. Raises ParameterError if their files changed."""
-    loaded = _load([Path(site.file) for site in left], history.order, access)
+    loaded = _load_sites([Path(site.file) for site in left], history.order, access)
     problems = []
     for then, now in zip(left, loaded.sites, strict=True):
         if then.notebooks != now.notebooks:
@@ -175,7 +182,7 @@ def _unchanged(left: Sequence[FleetSite], history: FleetHistory, access: FleetAc
 
 
 @contextmanager
-def _connected(
+def _connect_to_scheduler(
     access: FleetAccess, store: RecordStore | None, run: str, directory: Path, outputs: Path
 ) -> Iterator[Client]:
     if store is not None:
@@ -199,7 +206,7 @@ class FleetAttempt:
         stopped, waiting = "", 0
         with display.lines_shown(self.fleet, self.console):
             try:
-                stopped, waiting = self._waves()
+                stopped, waiting = self._run_waves()
             except cluster.SchedulerLost as error:
                 self.dispatcher.give_up(stopped := error.message)
             except BaseException as error:  # unexpected: recorded, and shown with its traceback
@@ -209,7 +216,7 @@ class FleetAttempt:
                 self.fleet.close(stopped, waiting)
         return FleetEnd(self.fleet.directory, history, 128 + self.stop.signal if self.stop.signal else history.status)
 
-    def _waves(self) -> tuple[str, int]:
+    def _run_waves(self) -> tuple[str, int]:
         """Run the waves. Return the reason for an early stop, and the wave that awaits approval (0: none)."""
         history, budget, errors = self.fleet.history, self.dispatcher.budget, self.dispatcher.errors
         done = 0
@@ -218,23 +225,26 @@ class FleetAttempt:
                 if self.stop.signal:
                     break
                 if reason := budget.unhealthy(len(errors), done):
-                    return self._with_budget(f"wave {number} does not begin: {reason}: {first(sorted(errors), 5)}"), 0
-                if not self._is_approved(number, [state.site.name for state in wave]):
-                    return self._interruption() or f"wave {number} is not approved", number
+                    return self._add_budget_hint(
+                        f"wave {number} does not begin: {reason}: {first(sorted(errors), 5)}"
+                    ), 0
+                if not self._ask_wave_approval(number, [state.site.name for state in wave]):
+                    return self._describe_interruption() or f"wave {number} is not approved", number
                 self.fleet.add("wave_started", wave=number)
                 with display.table_shown(history, self.console):
                     self.dispatcher.run(left)
-                reason = self._interruption() or budget.exceeded(len(errors))
+                reason = self._describe_interruption() or budget.exceeded(len(errors))
                 if reason and any(state.is_new for state in history.included):
-                    return self._interruption() or self._with_budget(reason), 0
+                    return self._describe_interruption() or self._add_budget_hint(reason), 0
             done += len(wave)
-        return self._interruption(), 0
+        return self._describe_interruption(), 0
 
-    def _with_budget(self, reason: str) -> str:
+    def _add_budget_hint(self, reason: str) -> str:
         needed = needed_budget(self.fleet.history)
         return f"{reason}; --max-errors {needed} would go on" if needed else reason
 
-    def _is_approved(self, number: int, names: Sequence[str]) -> bool:
+    def _ask_wave_approval(self, number: int, names: Sequence[str]) -> bool:
+        """Return whether a wave may begin. If it needs approval, ask at the terminal, and record a yes."""
         history = self.fleet.history
         if not history.order.ask or number == 1 or number in history.approved:
             return True
@@ -252,5 +262,5 @@ class FleetAttempt:
         self.fleet.add("wave_approved", wave=number, by=operator(), how=terminal.HOW)
         return True
 
-    def _interruption(self) -> str:
+    def _describe_interruption(self) -> str:
         return f"interrupted by {signal.Signals(self.stop.signal).name}" if self.stop.signal else ""

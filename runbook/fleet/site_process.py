@@ -67,13 +67,13 @@ class SiteProcess:
         self._directory = records_of(job.site.name, outputs)
         self._outputs, self._job_log = outputs, JobLog.path(job, outputs)
         self._record = self._directory / job.record
-        self._may_be_begun = job.number > 1 or os.path.exists(self._job_log)  # until `_register` knows
+        self._may_be_begun = job.number > 1 or os.path.exists(self._job_log)  # until `_register_job` knows
 
     def answer(self) -> SiteAnswer:
-        """Do what is left of the job, and return what the command needs to know."""
+        """Run what is left of the job, and return its answer. An error is returned in the answer, masked."""
         is_question = self._job.order.command in QUESTIONS
         try:
-            return self._ask() if is_question else self._run_once()
+            return self._run_check_or_status() if is_question else self._run_once()
         except RunbookError as error:
             text = str(error)
         except Exception as error:  # noqa: BLE001 (only masked text may leave this process)
@@ -81,17 +81,21 @@ class SiteProcess:
             text = f"{type(error).__name__}: {error}"
         return SiteAnswer(begun=not is_question and (self._may_be_begun or self._record.exists()), error=mask(text))
 
-    def _ask(self) -> SiteAnswer:
-        site = self._site()
+    def _run_check_or_status(self) -> SiteAnswer:
+        site = self._load_site()
         if self._job.order.command == "status":
             return SiteAnswer(result=health.status(site))
         own_code.validate_sections(site, upwards("notebooks"))
         return SiteAnswer(result=health.check(site))
 
     def _run_once(self) -> SiteAnswer:
+        """Start or resume the site's rollout under its lock, unless this job is outdated or the rollout is done.
+
+        Then send the closed record to the store, if there is one, and return its name and digest.
+        """
         self._directory.mkdir(parents=True, exist_ok=True)
         with FileLock(self._directory / ".lock"):  # an earlier job may still run
-            is_latest = self._register()
+            is_latest = self._register_job()
             store = RecordStore(self._job.store) if self._job.store else None
             if store is not None:
                 store.require(self._job.run)
@@ -102,10 +106,10 @@ class SiteProcess:
                     raise RecordError(f"{self._record}: removed from the worker", hint)
                 if not is_latest:
                     raise JobRefused(f"job {self._job.number} is outdated: it or a later one has arrived before")
-                self._begin()
-            elif self._is_to_resume() and is_latest:
+                self._start_rollout()
+            elif self._close_and_decide_resume() and is_latest:
                 try:
-                    self._resume()
+                    self._resume_rollout()
                 except RunbookError as error:  # the earlier attempt is still to be reported
                     refusal = mask(f"not resumed: {error}")
             if not record.is_closed(self._record):
@@ -116,10 +120,10 @@ class SiteProcess:
                 store.send(self._directory)
             digest = files.digest(self._record / record.RECORD)
             return SiteAnswer(
-                begun=True, record=self._record.name, sha256=digest, error=refusal, worsened=self._worsened()
+                begun=True, record=self._record.name, sha256=digest, error=refusal, worsened=self._list_worsened_parts()
             )
 
-    def _register(self) -> bool:
+    def _register_job(self) -> bool:
         """Log this job, find the site's record, and return whether no job with this or a higher number came before.
 
         This precedes every refusal: a job that was delayed must not run after "nothing was done" has been reported.
@@ -137,7 +141,7 @@ class SiteProcess:
         self._may_be_begun = True
         JobLog(latest=self._job.number, record=self._record.name).write(self._job_log)
 
-    def _site(self) -> Site:
+    def _load_site(self) -> Site:
         """Return the site. Raises JobRefused unless this worker has the files that the command validated."""
         site, expected = Site.load(self._file), self._job.site
         order = self._job.order
@@ -147,14 +151,14 @@ class SiteProcess:
             raise JobRefused(f"the worker has another version of {what}", f"update its copy in {Path.cwd()}")
         return site
 
-    def _begin(self) -> None:
-        site = self._site()
+    def _start_rollout(self) -> None:
+        site = self._load_site()
         before = health.states(site) if self._job.order.changes else {}
-        options = self._job.order.options_of(self._job.site.name) | self._approval()
+        options = self._job.order.options_of(self._job.site.name) | self._build_approval_options()
         request = RolloutRequest.of_options(self._file, options)
-        self._launch(replace(request, outputs=self._directory, on_record=self._register_record), before)
+        self._run_attempt(replace(request, outputs=self._directory, on_record=self._register_record), before)
 
-    def _is_to_resume(self) -> bool:
+    def _close_and_decide_resume(self) -> bool:
         """Close the record if its process was killed, and return whether this job continues it."""
 
         def is_closed() -> bool:
@@ -163,15 +167,15 @@ class SiteProcess:
         if not poll(is_closed, seconds=closing.KERNELS_END):
             return False
         history = record.history_of(self._record)
-        return _mark_of(history)["job"] < self._job.number and history.outcome in self._job.resumes
+        return _get_fleet_mark(history)["job"] < self._job.number and history.outcome in self._job.resumes
 
-    def _resume(self) -> None:
-        self._site()
+    def _resume_rollout(self) -> None:
+        self._load_site()
         history = record.history_of(self._record)
-        request = start.request_to_resume(self._record, self._file, self._approval())
-        self._launch(request, _mark_of(history)["before"])
+        request = start.request_to_resume(self._record, self._file, self._build_approval_options())
+        self._run_attempt(request, _get_fleet_mark(history)["before"])
 
-    def _approval(self) -> dict[str, Any]:
+    def _build_approval_options(self) -> dict[str, Any]:
         """Return the options that answer gates. No attempt inherits them, and a worker has no terminal to ask."""
         planned = self._job.site.plan
         options = {"no_input": True, "reason": self._job.order.options.get("reason")}
@@ -182,29 +186,32 @@ class SiteProcess:
             raise JobRefused(f"{plan.directory} is not the plan that was reviewed", "make a new plan")
         return {**options, "plan": plan}
 
-    def _launch(self, request: RolloutRequest, before: Mapping[str, str]) -> None:
+    def _run_attempt(self, request: RolloutRequest, before: Mapping[str, str]) -> None:
         """Run one attempt. `before` has the states of the services before the first one."""
         mark = FleetMark(run=self._job.run, job=self._job.number, record=self._record.name, before=before)
-        self._log()
+        self._redirect_stderr_to_log()
         with signatures.signing_with(None):
             # The sites run side by side already, and `--parallel` is to bound the memory.
             start.launch(replace(request, fleet=mark, server=self._server, sequential=True))
 
-    def _worsened(self) -> tuple[str, ...]:
+    def _list_worsened_parts(self) -> tuple[str, ...]:
+        """Return a line for each part of the cluster that stays worse after a successful change. This may wait."""
         if not self._job.order.changes:
             return ()
         history = record.history_of(self._record)
         if history.outcome.is_failure:
             return ()
         site = Site.load(self._file)
-        return health.worsened(site, _mark_of(history)["before"], may_reduce=self._job.order.operation is not None)
+        return health.worsened(
+            site, _get_fleet_mark(history)["before"], may_reduce=self._job.order.operation is not None
+        )
 
-    def _log(self) -> None:
+    def _redirect_stderr_to_log(self) -> None:
         with (self._directory / LOG).open("wb") as file:
             os.dup2(file.fileno(), sys.stderr.fileno())
 
 
-def _mark_of(history: History) -> FleetMark:
+def _get_fleet_mark(history: History) -> FleetMark:
     mark: FleetMark = history.inputs["fleet"]
     return mark
 

@@ -60,10 +60,10 @@ def digests(site: Site, chosen: Sequence[Notebook], parameters: Mapping[str, Any
     """Return one digest for the parameter file with the files that it names, and one for the notebooks with `own/`."""
     own = notebooks.sources(site.file, (), parameters, site.app_paths)
     shared = {name: path for name, path in notebooks.sources(site.file, chosen, {}).items() if name not in own}
-    return _digest(own), _digest(shared)
+    return _hash_files(own), _hash_files(shared)
 
 
-def _digest(paths: Mapping[str, Path]) -> str:
+def _hash_files(paths: Mapping[str, Path]) -> str:
     return sha256(json.dumps(notebooks.hashes_in_effect(paths), sort_keys=True).encode())
 
 
@@ -94,7 +94,7 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
             _require_roles(site, needs, each="chapters" in order.options)
             examine(site)
         except ParameterError as error:
-            problems.update(_naming(file, problem) for problem in error.problems)
+            problems.update(_attribute_to_site(file, problem) for problem in error.problems)
             continue
         own, shared = digests(site, chosen, order.parameters_of(site.name))
         worker = site.worker or ""
@@ -112,6 +112,6 @@ def _require_roles(site: Site, needs: Mapping[str, Sequence[Role]], *, each: boo
         raise ParameterError(problem for problems in lacking for problem in problems)
 
 
-def _naming(file: Path, problem: Problem) -> Problem:
-    """Return a problem that names its site: one with an option or a notebook may concern only some sites."""
+def _attribute_to_site(file: Path, problem: Problem) -> Problem:
+    """Return the problem with the site's `file` as its place, unless it already names an existing file."""
     return problem if os.path.isfile(problem.file) or problem.file == file else replace(problem, file=file)

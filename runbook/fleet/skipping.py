@@ -29,14 +29,14 @@ def leave_out(fleet: FleetRecord, skip: Collection[str]) -> None:
     history, names = fleet.history, set(skip)
     if names == {state.site.name for state in history.having(LEFT_OUT)}:
         return
-    placed = _placed(history, names)
-    notes = list(_notes(history, names, placed))
+    placed = _assign_waves(history, names)
+    notes = list(_describe_skips(history, names, placed))
     fleet.add("sites_left_out", sites=sorted(names), waves=placed, by=operator())
     for text in notes:
         fleet.note(f"attempt {history.attempts}: {text}")
 
 
-def _placed(history: FleetHistory, skip: Collection[str]) -> dict[str, int]:
+def _assign_waves(history: FleetHistory, skip: Collection[str]) -> dict[str, int]:
     """Return the wave of each site that moves to another one, or takes part again.
 
     A site that was started stays in its wave, unless it was left out unchanged. The others fill the waves in their
@@ -61,7 +61,8 @@ def _placed(history: FleetHistory, skip: Collection[str]) -> dict[str, int]:
     return placed
 
 
-def _notes(history: FleetHistory, skip: Collection[str], placed: dict[str, int]) -> Iterator[str]:
+def _describe_skips(history: FleetHistory, skip: Collection[str], placed: dict[str, int]) -> Iterator[str]:
+    """Yield a note for each site that is newly left out or included again, and one for those that change wave."""
     for name, state in history.states.items():
         if state.is_left_out and name not in skip:
             yield f"{name} is no longer left out"

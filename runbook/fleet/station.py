@@ -53,7 +53,7 @@ class Station:
             raise RunbookError("a worker of a fleet needs Linux", "start one there, and use --scheduler")
         self.directory, self.outputs = directory.absolute(), outputs.absolute()
         self.software = software()
-        self._identity()  # fails now if `outputs` cannot be written
+        self._read_or_create_id()  # fails now if `outputs` cannot be written
         self._lock = threading.Lock()
         self._running: dict[Kernel, str] = {}
         self._stack = ExitStack()
@@ -62,9 +62,10 @@ class Station:
     @property
     def name(self) -> str:
         """Read anew each time: once `outputs` is deleted, this station cannot tell what its earlier jobs did."""
-        return self._identity()
+        return self._read_or_create_id()
 
-    def _identity(self) -> str:
+    def _read_or_create_id(self) -> str:
+        """Return the station's id, a hash of host, path and a random token. Create the token's file if missing."""
         path = self.outputs / "sites" / ".station"
         if not os.path.exists(path):
             with suppress(FileExistsError), files.writing(path):
@@ -86,7 +87,7 @@ class Station:
         reading, writing = os.pipe()
         with open(reading, "rb") as pipe:
             with open(writing, "wb"), open(os.devnull, "wb") as nowhere:
-                process = self._fork(job, writing, nowhere.fileno())
+                process = self._fork_site_process(job, writing, nowhere.fileno())
             chapter = ""
             try:
                 with select.epoll() as readable:
@@ -104,7 +105,8 @@ class Station:
             raise RunbookError(f"the process of the site exited with status {status}, without an answer")
         return answer
 
-    def _fork(self, job: SiteJob, stdout: int, stderr: int) -> Kernel:
+    def _fork_site_process(self, job: SiteJob, stdout: int, stderr: int) -> Kernel:
+        """Fork the process for a job, add it to `_running`, and return it. Restart a dead fork server once."""
         arguments = [msgspec.json.encode(job).decode(), str(self.outputs)]
         with self._lock:
             try:
@@ -117,7 +119,7 @@ class Station:
         return process
 
     def interrupt(self, run: str) -> None:
-        """End the sites of a fleet run as SIGTERM ends a rollout: each closes its record. None gets it twice."""
+        """Send SIGTERM, once, to each site process of a fleet run. Each then closes its record."""
         with self._lock:
             for process in [process for process, name in self._running.items() if name == run]:
                 self._running[process] = ""  # a second signal could end it before it has sent its record
@@ -133,7 +135,7 @@ stations: WeakKeyDictionary[Worker, Station] = WeakKeyDictionary()
 """The station of each Dask worker of this process."""
 
 
-def _listening(worker: Worker) -> list[str]:
+def _list_listen_addresses(worker: Worker) -> list[str]:
     """Return the addresses at which a worker, its HTTP server and its nanny listen.
 
     They are read from the sockets, because Dask advertises one address for a socket on all interfaces. A nanny is
@@ -158,7 +160,7 @@ def describe(dask_worker: Worker) -> dict[str, Any]:
     return {
         "station": station.name,
         "machine": machine(),
-        "listening": _listening(dask_worker),
+        "listening": _list_listen_addresses(dask_worker),
         "loaded": station.software,
         "installed": software(),
     }

@@ -101,7 +101,7 @@ def of_sites(history: FleetHistory) -> Table:
 def lines(history: FleetHistory, directory: Path) -> Iterator[str]:
     """Yield what follows the table: causes, errors, gates and the way on, then outcome and directory for scripts."""
     if history.order.command not in QUESTIONS:
-        yield from _findings(history, directory)
+        yield from _describe_findings(history, directory)
     elif any(map(details, history.states.values())):
         yield f"for all findings of a site, run: runbook fleet show {shlex.quote(str(directory))} --site SITE"
     if history.stopped:
@@ -111,22 +111,23 @@ def lines(history: FleetHistory, directory: Path) -> Iterator[str]:
     yield str(directory)
 
 
-def _findings(history: FleetHistory, directory: Path) -> Iterator[str]:
+def _describe_findings(history: FleetHistory, directory: Path) -> Iterator[str]:
+    """Yield lines for the causes of drift, the errors, and the gates that an apply will meet."""
     causes = list(history.causes.items())
     for cause, names in causes[:MOST_CAUSES]:
         yield f"{plural(len(names), 'site')}: {cause} ({first(names, NAMED)})"
     if len(causes) > MOST_CAUSES:
         yield f"and {len(causes) - MOST_CAUSES:,} more causes: see {directory / 'report.html'}"
     ended = {state.site.name: state.result for state in history.included if state.result}
-    yield from _grouped((name, result.reason) for name, result in ended.items() if result.is_error)
+    yield from _group_sites_by_text((name, result.reason) for name, result in ended.items() if result.is_error)
     if gates := [(name, gate) for name, result in ended.items() for gate in result.costs or result.gates]:
         yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
-        yield from (f"  {line}" for text in _grouped(gates) for line in text.split("\n"))
+        yield from (f"  {line}" for text in _group_sites_by_text(gates) for line in text.split("\n"))
         if failed := [name for name, result in ended.items() if result.is_error]:
             yield f"This list of gates is incomplete: the plan of {first(failed, NAMED)} failed."
 
 
-def _grouped(texts: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _group_sites_by_text(texts: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield each text once, after the names of all sites that have it."""
     sites: dict[str, list[str]] = {}
     for name, text in texts:

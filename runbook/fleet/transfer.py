@@ -54,58 +54,64 @@ class RecordStore:
             raise refusal("--store", str(error), "name a directory, or s3://BUCKET/PREFIX") from None
 
     def announce(self, run: str) -> None:
-        """Leave the mark of a fleet run."""
-        with self._reached(), self._writing(f"runs/{run}") as file:
+        """Write the file `runs/RUN` to the store, so that workers can check that they see the same store."""
+        with self._translate_errors(), self._write_atomically(f"runs/{run}") as file:
             file.write(b"%s\n" % run.encode())
 
     def require(self, run: str) -> None:
-        """Raise RecordError unless the store has the mark of a fleet run."""
-        with self._reached():
-            if not self._files.exists(self._path(f"runs/{run}")):
+        """Raise RecordError unless the store has the file that `announce` wrote for this run."""
+        with self._translate_errors():
+            if not self._files.exists(self._build_path(f"runs/{run}")):
                 hint = "mount it at the same path, or correct the worker's credentials"
                 raise RecordError(f"the worker does not see the same store at {self.url}", hint)
 
     def send(self, directory: Path) -> None:
         """Send the closed records in a site's directory that the store lacks: each has the hash of the one before."""
-        with self._reached():
-            stored = self._attempts(directory.name)
+        with self._translate_errors():
+            stored = self._list_stored_attempts(directory.name)
             for place in filter(record.is_closed, record.all_of(directory)):
-                if (attempt := _attempt(place)) > stored.get(place.name, 0):
-                    with self._writing(f"sites/{directory.name}/{place.name}.{attempt}.tar") as file:
-                        _pack(place, file)
+                if (attempt := _count_attempts(place)) > stored.get(place.name, 0):
+                    with self._write_atomically(f"sites/{directory.name}/{place.name}.{attempt}.tar") as file:
+                        _pack_record(place, file)
 
     def fetch(self, directory: Path, name: str, sha256: str) -> list[str]:
         """Fetch the record `name` with this digest into a site's directory, and those that its chain there lacks.
 
         Returns an error message for each earlier record that did not arrive; these do not affect `name`.
         """
-        with self._reached():
-            stored = self._attempts(directory.name)
+        with self._translate_errors():
+            stored = self._list_stored_attempts(directory.name)
             if name not in stored:
                 raise RecordError(f"{self.url} lacks the record {name}")
             oldest = min([name, *(place.name for place in record.all_of(directory))])  # older ones were pruned
-            self._receive(directory / name, stored[name], sha256)
-            lacking = {other for other in stored if other >= oldest and _attempt(directory / other) < stored[other]}
+            self._download_record(directory / name, stored[name], sha256)
+            lacking = {
+                other for other in stored if other >= oldest and _count_attempts(directory / other) < stored[other]
+            }
         tried: set[tuple[str, str]] = set()
         problems: dict[str, str] = {}
-        while lacking and (links := _links(directory, lacking) - tried):
+        while lacking and (links := _find_chain_links(directory, lacking) - tried):
             tried |= links
             for other, digest in sorted(links):  # a resumed record has a link for each attempt
                 try:
-                    with self._reached():
-                        self._receive(directory / other, stored[other], digest)
+                    with self._translate_errors():
+                        self._download_record(directory / other, stored[other], digest)
                 except RecordError as error:
                     problems[other] = error.message
                 else:
                     lacking.discard(other)
         return [text for other, text in problems.items() if other in lacking]
 
-    def _receive(self, target: Path, attempt: int, sha256: str) -> None:
+    def _download_record(self, target: Path, attempt: int, sha256: str) -> None:
+        """Download and verify a record, and move it to `target`, where it replaces an earlier attempt.
+
+        Raises RecordError if `target` exists and its journal is not the beginning of the downloaded one.
+        """
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=ARRIVING, dir=target.parent) as waiting:
             arrived = Path(waiting, target.name)
-            with self._files.open(self._path(f"sites/{target.parent.name}/{target.name}.{attempt}.tar")) as file:
-                _unpack(file, arrived)
+            with self._files.open(self._build_path(f"sites/{target.parent.name}/{target.name}.{attempt}.tar")) as file:
+                _unpack_record(file, arrived)
             require_intact(arrived, sha256)
             if target.exists():
                 mine, theirs = (files.read(place / journal.NAME) for place in (target, arrived))
@@ -118,22 +124,22 @@ class RecordStore:
             arrived.rename(target)
             files.sync_directory(target.parent)
 
-    def _attempts(self, site: str) -> dict[str, int]:
+    def _list_stored_attempts(self, site: str) -> dict[str, int]:
         """Return the last stored attempt of each record of a site."""
         try:
-            paths = self._files.ls(self._path(f"sites/{site}"), detail=False)
+            paths = self._files.ls(self._build_path(f"sites/{site}"), detail=False)
         except FileNotFoundError:
             return {}
         matches = filter(None, (_ARCHIVE.fullmatch(posixpath.basename(path)) for path in paths))
         return dict(sorted((match[1], int(match[2])) for match in matches))
 
-    def _path(self, name: str) -> str:
+    def _build_path(self, name: str) -> str:
         return f"{self._root.rstrip('/')}/{name}"
 
     @contextmanager
-    def _writing(self, name: str) -> Iterator[IO[bytes]]:
+    def _write_atomically(self, name: str) -> Iterator[IO[bytes]]:
         """Yield a file that gets its name only when it is complete."""
-        path = self._path(name)
+        path = self._build_path(name)
         unfinished = posixpath.join(posixpath.dirname(path), f"{files.TEMPORARY}{secrets.token_hex(8)}")
         if not self._files.async_impl:  # an object store has no directories, and would get a new bucket
             self._files.makedirs(posixpath.dirname(path), exist_ok=True)
@@ -142,7 +148,8 @@ class RecordStore:
         self._files.mv(unfinished, path)
 
     @contextmanager
-    def _reached(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
+        """Raise any error of the `with` block as a RecordError with the store's URL, and secrets masked."""
         try:
             yield
         except RecordError:
@@ -162,18 +169,18 @@ def require_intact(directory: Path, sha256: str) -> None:
         raise RecordError(f"the record {directory.name} is not the one that the worker closed")
 
 
-def _links(directory: Path, names: set[str]) -> set[tuple[str, str]]:
+def _find_chain_links(directory: Path, names: set[str]) -> set[tuple[str, str]]:
     """Return each name and digest with which a record in a site's directory refers to one of these before it."""
     links = filter(None, verification.chain_in(directory).values())
     return {(link["record"], link["sha256"]) for link in links if link["record"] in names}
 
 
-def _attempt(directory: Path) -> int:
+def _count_attempts(directory: Path) -> int:
     """Return the number of a record's last attempt; 0 if it does not exist."""
     return len(attempts.directories(directory)) + directory.exists()
 
 
-def _pack(directory: Path, file: IO[bytes]) -> None:
+def _pack_record(directory: Path, file: IO[bytes]) -> None:
     """Write the files of a record to an archive, as they were sealed."""
     verified = verification.verify(directory, chain={})
     with tarfile.open(fileobj=file, mode="w|") as archive:
@@ -186,7 +193,7 @@ def _pack(directory: Path, file: IO[bytes]) -> None:
                 archive.add(directory / name, name, recursive=False)
 
 
-def _unpack(file: IO[bytes], directory: Path) -> None:
+def _unpack_record(file: IO[bytes], directory: Path) -> None:
     """Write the regular files of an archive below `directory`, and sync them. Anything else is refused."""
     directory.mkdir()
     with tarfile.open(fileobj=file, mode="r|") as archive:

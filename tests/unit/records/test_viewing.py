@@ -112,8 +112,8 @@ def test_export_and_transfer_carry_the_sealed_bytes(viewed: Path, form: str, tmp
     crate.export(viewed, tmp_path / "crate.zip")
     with zipfile.ZipFile(tmp_path / "crate.zip") as archive:
         archive.extractall(tmp_path / "crate")
-    transfer._pack(viewed, packed := io.BytesIO())
-    transfer._unpack(io.BytesIO(packed.getvalue()), tmp_path / viewed.name)
+    transfer._pack_record(viewed, packed := io.BytesIO())
+    transfer._unpack_record(io.BytesIO(packed.getvalue()), tmp_path / viewed.name)
     for directory in (tmp_path / "crate" / viewed.name, tmp_path / viewed.name):
         assert (directory / NOTEBOOK).read_bytes() == payload(f"{form}.written")
         assert CHECKPOINT not in files.names(directory)
