@@ -24,16 +24,16 @@ RUNNING = "◐"
 
 
 def status(state: LiveState, seconds: float) -> str:
-    """Return what is going on: the call, the elapsed time, the current host, uploads, and what a check waits for."""
+    """Return HTML for the running section: the call, the elapsed time, the current host, uploads and waits."""
     lines = [f"<b>{RUNNING} running</b> {clock(seconds)}"]
     call = next((call for call in state.calls if call.planned), None)
     if call is not None:
         done = sum(map(call.is_done, call.planned))
         lines[0] += f" · {html.escape(call.name or 'steps')}: {done} of {len(call.planned)} hosts done"
         if call.order and done < len(call.planned):
-            lines.append(f"one host at a time: {_order(call)}")
+            lines.append(f"one host at a time: {_render_host_order(call)}")
     if isinstance(last := state.parts[-1] if state.parts else None, CheckResult):
-        lines.append(_verdict(last))
+        lines.append(_render_verdict(last))
     lines += [html.escape(state.waiting)] if state.waiting else []
     uploads = [event for event in state.active.values() if event.get("unit") == "bytes"]
     running: dict[str, list[str]] = {}
@@ -41,29 +41,29 @@ def status(state: LiveState, seconds: float) -> str:
         if event not in uploads:
             running.setdefault(event["step"], []).append(host)
     lines += [html.escape(f"{RUNNING} {step}: {first(hosts, MOST)}") for step, hosts in running.items()]
-    lines += map(_upload, uploads[:MOST])
+    lines += map(_render_upload, uploads[:MOST])
     return f'<div class="runbook-live {LITERAL}">{"<br>".join(lines)}</div>'
 
 
 def parts(state: LiveState) -> str:
-    """Return the results of the steps so far. Checks are left out."""
+    """Return an HTML table of the steps' results so far. Checks are left out."""
     result = _merge_calls(state.parts)
     if result is None:
-        return _joined(())
+        return _wrap_in_div(())
     table = replace(result.arrange(), heading=f"{result.name} ({result.mode}), so far:")
-    return _joined([table.format_html()])
+    return _wrap_in_div([table.format_html()])
 
 
 def final(left: Iterable[Part]) -> str:
-    """Return calls and checks as they ended."""
+    """Return HTML for the final results of these calls and checks."""
     left = list(left)
     result = _merge_calls(left)
     steps = result._repr_html_() if result else ""
-    return _joined([steps, _checks([part for part in left if isinstance(part, CheckResult)])])
+    return _wrap_in_div([steps, _render_checks([part for part in left if isinstance(part, CheckResult)])])
 
 
 def final_text(left: Iterable[Part]) -> str:
-    """Return the visible part of the same as plain text."""
+    """Return the final results of these calls, and the checks that fail, as plain text."""
     left = list(left)
     result = _merge_calls(left)
     steps = [result.arrange().format_text()] if result else []
@@ -89,11 +89,13 @@ def ended(seconds: float) -> str:
     return f'<small class="runbook-live">finished in {duration(seconds)}</small>'
 
 
-def _joined(parts: Iterable[str]) -> str:
+def _wrap_in_div(parts: Iterable[str]) -> str:
     return f'<div class="{LITERAL}">{"".join(parts)}</div>'
 
 
-def _order(call: Call) -> str:
+def _render_host_order(call: Call) -> str:
+    """Return HTML for the hosts of a rolling change in their order, each marked as done, current or pending."""
+
     def described(host: str) -> str:
         mark = MARKS["ok"] if call.is_done(host) else PENDING
         if host == call.current:
@@ -109,35 +111,35 @@ def _order(call: Call) -> str:
     return shown
 
 
-def _upload(event: Event) -> str:
+def _render_upload(event: Event) -> str:
     done, total = event["done"], event["total"]
     label = html.escape(f"{event['host']}: {event['step']}")
     return f'<progress value="{done}" max="{total}"></progress> {label}, {size(done)} of {size(total)}'
 
 
-def _checks(checks: list[CheckResult]) -> str:
+def _render_checks(checks: list[CheckResult]) -> str:
     """Return the checks as a collapsible list headed by their count. It is expanded if any check does not hold."""
     if not checks:
         return ""
     order = [Verdict.FAILS, Verdict.NOT_EVALUATED, Verdict.HOLDS]
     worst = min(checks, key=lambda check: order.index(check.verdict))
-    heading = f"{_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}"
+    heading = f"{_render_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}"
     opened = " open" if worst.verdict is Verdict.FAILS else ""
-    return f"<details{opened}><summary>{heading}</summary>{''.join(map(_check, checks))}</details>"
+    return f"<details{opened}><summary>{heading}</summary>{''.join(map(_render_check, checks))}</details>"
 
 
-def _check(check: CheckResult) -> str:
-    line = f"{_verdict(check)} <small>({check.seconds:.1f} s)</small>"
+def _render_check(check: CheckResult) -> str:
+    line = f"{_render_verdict(check)} <small>({check.seconds:.1f} s)</small>"
     if check.outcome.table is None:
         return f'<p style="margin:.2em 1em">{line}</p>'
     table = Table(check.outcome.table).static_html()
     return f'<details style="margin:.2em 1em"><summary>{line}</summary>{table}</details>'
 
 
-def _verdict(check: CheckResult) -> str:
-    return f"{_symbol(check)} {html.escape(f'{check.name}: {check.outcome.text}')}"
+def _render_verdict(check: CheckResult) -> str:
+    return f"{_render_symbol(check)} {html.escape(f'{check.name}: {check.outcome.text}')}"
 
 
-def _symbol(check: CheckResult) -> str:
+def _render_symbol(check: CheckResult) -> str:
     mark = MARKS[check.verdict]
     return f'<span style="background:{mark.tone.tint}">{mark.symbol}</span>'

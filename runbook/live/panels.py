@@ -58,24 +58,25 @@ class LivePanels:
         if not is_interactive():
             return table
         content = {item.name: getattr(table, item.name) for item in fields(Table)}
-        return LiveTable(**content, show_panel=partial(self._show, site, name))
+        return LiveTable(**content, show_panel=partial(self._show_panel, site, name))
 
     def close(self) -> None:
         """Stop and remove all panels, which uncovers their tables."""
         self._is_closed = True
         for name in list(self._shown):
-            self._remove(name)
+            self._remove_panel(name)
 
-    def _show(self, site: Site, name: PanelName) -> None:
+    def _show_panel(self, site: Site, name: PanelName) -> None:
+        """Start a panel and display it in the cell, in place of an earlier one of that name. Not after `close`."""
         if self._is_closed or LivePanels.create is None:
             return
         if name in self._shown:
-            self._remove(name)
+            self._remove_panel(name)
         panel, output = LivePanels.create(site, name), secrets.token_hex(8)
         self._shown[name] = panel, output
         display({**panel.widget._repr_mimebundle_(), "text/plain": ""}, raw=True, display_id=output)
 
-    def _remove(self, name: PanelName) -> None:
+    def _remove_panel(self, name: PanelName) -> None:
         panel, output = self._shown.pop(name)
         panel.stop()
         display({"text/plain": ""}, raw=True, display_id=output, update=True)

@@ -66,16 +66,16 @@ class LiveState:
         """Add an event. Events that are not about progress, steps, scripts, checks or gates are ignored."""
         match event["event"]:
             case "progress":
-                self._progress(event)
+                self._add_progress(event)
             case "step":
-                self._step(event)
+                self._add_step_result(event)
             case "would_send" | "sent" | "returned":
                 self.executions.add(event)
             case "gate":
                 self.waiting = ""
             case "check":
                 self.waiting = ""
-                self.parts.append(_check(event))
+                self.parts.append(_parse_check_event(event))
                 self.version += 1
 
     @property
@@ -99,7 +99,8 @@ class LiveState:
 
         return [part for part in self.parts if not is_shown(part)]
 
-    def _progress(self, event: Event) -> None:
+    def _add_progress(self, event: Event) -> None:
+        """Store a progress event: a new call, the order of a rolling change, a host's activity, or a wait."""
         if call := event.get("call"):
             self.parts.append(Call(call["name"], Mode(call["mode"]), call["steps"]))
             self.version += 1
@@ -112,7 +113,8 @@ class LiveState:
         else:
             self.waiting = event["step"]
 
-    def _step(self, event: Event) -> None:
+    def _add_step_result(self, event: Event) -> None:
+        """Add a step's result to the call that awaits it, or to a new call, and mark its host as idle."""
         host, step = event["host"], event["step"]
         result = StepResult(host, step, Status(event["status"]), event["summary"], event["diff"], event["seconds"])
         result = replace(result, executions=self.executions.claim(host, step))
@@ -125,7 +127,8 @@ class LiveState:
         self.version += 1
 
 
-def _check(event: dict[str, Any]) -> CheckResult:
+def _parse_check_event(event: dict[str, Any]) -> CheckResult:
+    """Return the result that a `check` event describes."""
     table = None
     if event.get("table"):
         import pandas as pd

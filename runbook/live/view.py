@@ -70,18 +70,21 @@ class LiveView:
         return result
 
     def __enter__(self) -> Self:
+        """Subscribe to events in a kernel, and start the redrawing thread if a person runs the notebook."""
         self._began = time.monotonic()
         if self._is_shown:
-            self._unsubscribe = events.subscribe(self._observe)
+            self._unsubscribe = events.subscribe(self._add_event)
         if self._active:
             # ipykernel finds the cell to which an output belongs in the context
-            self._thread = threading.Thread(target=copy_context().run, args=(self._run,), name="live", daemon=True)
+            self._thread = threading.Thread(
+                target=copy_context().run, args=(self._redraw_until_end,), name="live", daemon=True
+            )
             self._thread.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         if self._is_shown:
-            self._conclude(error)
+            self._show_final_state(error)
         if is_kernel():
             self._show_other_executions()
 
@@ -93,7 +96,11 @@ class LiveView:
             text = "\n".join(f"{script.execution.step}: {script.verdicts}" for script in execution_views.shared(others))
             display({"text/html": str(execution_views.for_notebook(others)), "text/plain": text}, raw=True)
 
-    def _conclude(self, error: BaseException | None) -> None:
+    def _show_final_state(self, error: BaseException | None) -> None:
+        """Stop following events, and replace the live outputs with the results that the cell will not show.
+
+        Sets `error.displayed` if the view has the error's results.
+        """
         self._ended.set()
         if self._active:
             self._thread.join()
@@ -107,11 +114,12 @@ class LiveView:
             seconds = time.monotonic() - self._began
             self._status.show(markup.ended(seconds), f"finished in {seconds:.0f} s")
 
-    def _observe(self, event: events.Event) -> None:
+    def _add_event(self, event: events.Event) -> None:
         with self._lock:
             self._state.add(event)
 
-    def _run(self) -> None:
+    def _redraw_until_end(self) -> None:
+        """Redraw the status every `INTERVAL` seconds, and the table of steps after a new result, until the end."""
         while not self._ended.wait(INTERVAL):
             with self._lock:
                 if not (self._state.parts or self._state.active or self._state.waiting):

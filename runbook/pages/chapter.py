@@ -55,6 +55,7 @@ class PageChapter(Chapter, ABC):
 
     @classmethod
     def _problems(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> list[Problem]:
+        """Return the problems of the notebook's parameters. A page also refuses mode `verify` and `yes`."""
         problems = super()._problems(mode, yes, active_checks, arguments)
         if mode == Mode.VERIFY:
             problems.append(Problem(NOTEBOOK, 0, "mode", "this page has no verify mode", "use plan or apply"))
@@ -65,7 +66,7 @@ class PageChapter(Chapter, ABC):
 
     def __init__(self, site: Site, mode: Mode = Mode.PLAN, *, yes: bool = False, active_checks: bool = False) -> None:
         super().__init__(site, mode)
-        self.session = ActionSession(self._perform)
+        self.session = ActionSession(self._run_action)
         self._page: Page | None = None
         self._show_progress = Throttle(0.3)
         self._ending = threading.RLock()  # the page's button and the kernel's exit end the session in two threads
@@ -80,12 +81,12 @@ class PageChapter(Chapter, ABC):
             self._page.stop()
         super()._release()
 
-    def _perform(self, run: ActionRun) -> StepResult:
+    def _run_action(self, run: ActionRun) -> StepResult:
         """Run an action as a section of the record."""
         errors: list[Exception] = []
         with self.section(f"action {run.number}", run.step.label):
             try:
-                result = self._apply(run.step)
+                result = self._run_step(run.step)
             except Exception as error:
                 errors.append(error)
                 raise
@@ -93,17 +94,18 @@ class PageChapter(Chapter, ABC):
             raise errors[0]
         return result
 
-    def _apply(self, step: api.ApiStep[Any, Any]) -> StepResult:
+    def _run_step(self, step: api.ApiStep[Any, Any]) -> StepResult:
+        """Plan or apply a step with approval on the page, and return its result, also after a refusal."""
         rules = replace(self.hosts().approval, approvals=())
         approval = PageApproval(**vars(rules), gate=self.session.gate)
         try:
-            results = api.run(step, self._client(step, approval), self.mode, approval, self._exclusive)
+            results = api.run(step, self._client(step, approval), self.mode, approval, self._hold_site_lock)
         except GateRefused as refused:
             results = cast(ApplyResult, refused.result)
         return results.results[0]
 
     @contextmanager
-    def _exclusive(self) -> Iterator[None]:
+    def _hold_site_lock(self) -> Iterator[None]:
         """Hold the lock of the cluster. Raises LockHeld while a rollout, a chapter or another page holds it."""
         with SiteLock(self.site, Holder.here(self.directory.name), events.emit_note):
             yield

@@ -84,7 +84,7 @@ def question(request: GateRequest, texts: PageTexts = ENGLISH) -> Markup:
 
 def action(run: ActionRun, progress: str, texts: PageTexts = ENGLISH) -> Markup:
     """Return the state of an action: its progress, or its result or error."""
-    head = Markup("<h3>{} {}</h3>").format(_status(run), run.step.label)
+    head = Markup("<h3>{} {}</h3>").format(_render_status(run), run.step.label)
     if run.error is not None:
         return head + error(run.error)
     if run.result is None:
@@ -102,7 +102,7 @@ def log(runs: Sequence[ActionRun], texts: PageTexts = ENGLISH) -> Markup:
     rows = []
     for run in reversed(runs[-ROWS:]):
         result = run.error.message if run.error else run.result.summary if run.result else ""
-        rows.append((f"{run.started:%H:%M:%S}", _status(run), run.step.label, result))
+        rows.append((f"{run.started:%H:%M:%S}", _render_status(run), run.step.label, result))
     more = len(runs) - len(rows)
     note = quiet(texts.earlier.format(more)) if more else ""
     return table(("UTC", "", texts.action, texts.result), rows) + note
@@ -124,7 +124,7 @@ def badge(state: str, text: str = "", mark: Mark | None = None) -> Markup:
     )
 
 
-def _status(run: ActionRun) -> Markup:
+def _render_status(run: ActionRun) -> Markup:
     return badge(run.status, mark=UNFINISHED if run.status == RUNNING else None)
 
 

@@ -34,8 +34,8 @@ class SessionPanel:
         self.reason = ipywidgets.Text(
             description=texts.reason, placeholder=texts.reason_required, continuous_update=False
         )
-        self.approve = button(texts.approve, partial(self._answer, True), texts.approve, "danger")
-        self.refuse = button(texts.refuse, partial(self._answer, False), texts.refuse)
+        self.approve = button(texts.approve, partial(self._answer_question, True), texts.approve, "danger")
+        self.refuse = button(texts.refuse, partial(self._answer_question, False), texts.refuse)
         self._dismiss = button(texts.close, self.dismiss, texts.close)
         self.widget = ipywidgets.VBox([self.message, row(self.reason, self.approve, self.refuse, self._dismiss)])
         self.widget.add_class("rc-panel")
@@ -75,7 +75,7 @@ class SessionPanel:
         self.keep(None)
         self.show()
 
-    def _answer(self, approved: bool) -> None:
+    def _answer_question(self, approved: bool) -> None:
         with self._lock:
             question, reason = self.question, self.reason.value.strip()
         if question is not None:

@@ -116,12 +116,12 @@ def serve(
     with jupyter_environment.isolated():
         server = _create_server(notebook, _prepare_notebook(notebook, values), bind, port, token)
         show(f"{page.title.format(site=site)}, mode {mode}:")
-        show(f"  http://{_url_host(bind)}:{port}/?token={token}")
+        show(f"  http://{_format_url_host(bind)}:{port}/?token={token}")
         show(f"Whoever has this address can use the page. Each visit leaves a record in {upwards('outputs')}.")
         if not _is_loopback(bind):
             show(
                 f"Other machines can reach {bind}, and HTTP is not encrypted: put a proxy with TLS in front of it that "
-                f"passes on `Host: {_url_host(bind)}:{port}`."
+                f"passes on `Host: {_format_url_host(bind)}:{port}`."
             )
         show("Press Ctrl-C to end.")
         server.start()
@@ -146,7 +146,7 @@ def _create_server(notebook: Path, prepared: NotebookNode, bind: str, port: int,
         """Voilà with additional rules, which are applied before its own."""
 
         def listen(self) -> None:
-            self.app.default_router.rules[:0] = _rules(bind)
+            self.app.default_router.rules[:0] = _build_routing_rules(bind)
             self.app.add_transform(_WithoutForeignStyles)
             super().listen()
 
@@ -160,18 +160,20 @@ def _create_server(notebook: Path, prepared: NotebookNode, bind: str, port: int,
             explain()
             super().stop()
 
-    server = PageServer(config=Config(_settings(notebook, prepared, bind, port, token)), config_file_paths=[])
+    server = PageServer(config=Config(_build_settings(notebook, prepared, bind, port, token)), config_file_paths=[])
     server.initialize([])
     register(token)
     for logger in (server.log, *map(logging.getLogger, LOGS)):
-        logger.addFilter(_mask)
+        logger.addFilter(_mask_log_record)
     logging.getLogger("tornado.general").setLevel(logging.ERROR)  # its warnings are also in the log of the server
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as set by nohup
         signal.signal(signal.SIGHUP, signal.getsignal(signal.SIGTERM))
     return server
 
 
-def _settings(notebook: Path, prepared: NotebookNode, bind: str, port: int, token: str) -> dict[str, dict[str, Any]]:
+def _build_settings(
+    notebook: Path, prepared: NotebookNode, bind: str, port: int, token: str
+) -> dict[str, dict[str, Any]]:
     """Return the configuration of Voilà, by class name."""
     from jupyter_server import DEFAULT_STATIC_FILES_PATH
     from jupyter_server.log import log_request
@@ -222,7 +224,7 @@ def _settings(notebook: Path, prepared: NotebookNode, bind: str, port: int, toke
     }
 
 
-def _rules(bind: str) -> list[Rule]:
+def _build_routing_rules(bind: str) -> list[Rule]:
     """Return the routing rules: refuse foreign `Host:` headers and non-static template paths, and accept the token."""
     from jupyter_server.base.handlers import JupyterHandler
 
@@ -291,7 +293,7 @@ def is_own(host: str, bind: str) -> bool:
     IP addresses cannot be rebound, so a server that listens on all addresses accepts any IP address.
     """
     name = re.sub(r":\d*$", "", host, flags=re.ASCII).strip("[]").lower()
-    if name in ("localhost", "127.0.0.1", "::1", bind.lower(), _url_host(bind).strip("[]").lower()):
+    if name in ("localhost", "127.0.0.1", "::1", bind.lower(), _format_url_host(bind).strip("[]").lower()):
         return True
     try:
         ipaddress.ip_address(name)
@@ -300,7 +302,7 @@ def is_own(host: str, bind: str) -> bool:
     return bind in ("0.0.0.0", "::", "")
 
 
-def _mask(entry: logging.LogRecord) -> bool:
+def _mask_log_record(entry: logging.LogRecord) -> bool:
     """Mask the token in a log record, and return whether to log it.
 
     The warning that saved outputs are not trusted is dropped, because the notebook has none.
@@ -316,7 +318,7 @@ def _is_loopback(bind: str) -> bool:
         return bind == "localhost"
 
 
-def _url_host(bind: str) -> str:
+def _format_url_host(bind: str) -> str:
     """Return the host part of the page's URL."""
     if bind in ("0.0.0.0", "::", ""):
         return socket.gethostname()

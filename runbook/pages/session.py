@@ -94,12 +94,13 @@ class ActionSession:
             run = ActionRun(len(self.runs) + 1, datetime.now(UTC), step)
             self.runs = (*self.runs, run)
             self.progress = ""
-            thread = _ActionThread(lambda: self._execute(run), step.label)
+            thread = _ActionThread(lambda: self._execute_action(run), step.label)
             thread.start()
             self._thread = thread
         return True
 
-    def _execute(self, run: ActionRun) -> None:
+    def _execute_action(self, run: ActionRun) -> None:
+        """Perform an action, store its result or error in `runs`, and notify the page. Reraise an unexpected error."""
         self.on_change()
         try:
             run = replace(run, result=self._perform(run))

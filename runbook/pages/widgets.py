@@ -56,10 +56,10 @@ class PagedList(Generic[Item]):
         self.select = ipywidgets.Select(options=[], rows=rows, description=label)
         self.select.observe(self._on_select, "index")
         self.position = ipywidgets.HTML()
-        self.previous = button("‹ Previous", lambda: self._turn(-1), f"{label}: previous page")
-        self.next = button("Next ›", lambda: self._turn(1), f"{label}: next page")
+        self.previous = button("‹ Previous", lambda: self._turn_pages(-1), f"{label}: previous page")
+        self.next = button("Next ›", lambda: self._turn_pages(1), f"{label}: next page")
         self.pager = ipywidgets.HBox([self.previous, self.position, self.next]).add_class("rc-pager")
-        self._update(None)
+        self._show_page(None)
 
     @property
     def visible(self) -> Sequence[Item]:
@@ -71,19 +71,20 @@ class PagedList(Generic[Item]):
         """Replace the items. Show the first page or, with `stay`, remain on the current one."""
         self._items = items
         self._page = min(self._page, self._last_page) if stay else 0
-        self._update(selected)
+        self._show_page(selected)
 
     def show(self, item: Item) -> None:
         """Select an item, and turn to the page of the list that contains it."""
         if item in self._items:
             self._page = self._items.index(item) // self._rows
-        self._update(item)
+        self._show_page(item)
 
     @property
     def _last_page(self) -> int:
         return max(0, len(self._items) - 1) // self._rows
 
-    def _update(self, selected: Item | None) -> None:
+    def _show_page(self, selected: Item | None) -> None:
+        """Show the current page with `selected` marked, and update the pager, without calling `_selected`."""
         visible = self.visible
         self._updating = True
         try:
@@ -100,13 +101,13 @@ class PagedList(Generic[Item]):
         self.previous.disabled = self._page == 0
         self.next.disabled = self._page >= self._last_page
 
-    def _turn(self, pages: int) -> None:
+    def _turn_pages(self, pages: int) -> None:
         with self._lock:
             self._page = min(max(0, self._page + pages), self._last_page)
-            self._update(None)
+            self._show_page(None)
             self._turned()
 
     def _on_select(self, change: dict[str, Any]) -> None:
-        with self._lock:  # also called by `_update`, in the same thread
+        with self._lock:  # also called by `_show_page`, in the same thread
             if not self._updating and change["new"] is not None and change["new"] < len(self.visible):
                 self._selected(self.visible[change["new"]])

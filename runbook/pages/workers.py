@@ -63,29 +63,30 @@ class Worker:
         with self._changed:
             if self._closed:
                 return
-            self._replace(job)
+            self._replace_job(job)
             if not self._started:
                 self._started = True
-                threading.Thread(target=self._work, name=self._name, daemon=True).start()
+                threading.Thread(target=self._run_jobs, name=self._name, daemon=True).start()
 
     def close(self) -> None:
         """Cancel the running job and accept no other."""
         with self._changed:
             self._closed = True
-            self._replace(None)
+            self._replace_job(None)
 
     def wait_idle(self, seconds: float) -> bool:
         """Wait until all jobs have ended. Returns False if they have not after `seconds`."""
         with self._changed:
             return self._changed.wait_for(lambda: self._waiting is None and self._running is None, seconds)
 
-    def _replace(self, job: Job | None) -> None:
+    def _replace_job(self, job: Job | None) -> None:
         self._waiting = job
         if self._running is not None:
             self._running.cancel()
         self._changed.notify_all()
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
+        """Run each waiting job until `close`, and pass its error to `failed`."""
         while True:
             with self._changed:
                 self._running = None

@@ -63,7 +63,8 @@ class Availability:
         cells = pd.DataFrame(rows, columns=["service", "start", "end", "leader"])
         return to_typed(cells.astype({"start": float, "end": float}))
 
-    def _parts(self) -> Iterator[str]:
+    def _draw_parts(self) -> Iterator[str]:
+        """Yield the SVG elements: legend, fault, a lane of leaders for each service, and the time axis."""
         began, ended = self.fault
         total = max(ended, *(max(lane.samples[-1].seconds, began + lane.predicted) for lane in self.lanes))
         scale = _WIDTH / total
@@ -91,7 +92,7 @@ class Availability:
             yield svg.text(_LEFT + seconds * scale, 60 + len(self.lanes) * _ROW, f"{seconds} s", anchor="middle")
 
     def _repr_html_(self) -> str:
-        picture = svg.picture(repr(self), _LEFT + _WIDTH + 20, 68 + len(self.lanes) * _ROW, self._parts())
+        picture = svg.picture(repr(self), _LEFT + _WIDTH + 20, 68 + len(self.lanes) * _ROW, self._draw_parts())
         return f"<div>{svg.to_html(picture)}</div>"
 
     def __repr__(self) -> str:

@@ -123,6 +123,7 @@ def to_typed(cells: pd.DataFrame) -> pd.DataFrame:
 
 
 def _to_column(cells: Sequence[object]) -> pd.Series[Any]:
+    """Return the cells' values as a typed Series; of the dtype `object` if no other holds them all."""
     values = pd.Series(list(map(_get_value, cells)), dtype=object)
     dtype = next((cell.kind for cell in cells if isinstance(cell, Cell)), None)
     dtype = dtype or _INFERRED.get(pd.api.types.infer_dtype(values.dropna()))

@@ -100,6 +100,7 @@ class ChangeTable:
 
 
 def _list_row_lines(row: StepRow, label_width: int, hosts_width: int) -> Iterator[Line]:
+    """Yield a step's text lines in three columns: its label, each variant's hosts, and their summary and diff."""
     mark = MARKS[row.variants[0].word]
     left = f"{mark.symbol} {row.label}"
     if len(row.label) > label_width:
@@ -107,7 +108,7 @@ def _list_row_lines(row: StepRow, label_width: int, hosts_width: int) -> Iterato
         left = ""
     for variant in row.variants:
         shown, all_rows = variant.split_rows()
-        texts = [*_describe(variant, row).splitlines(), *shown]
+        texts = [*_describe_variant(variant, row).splitlines(), *shown]
         if len(all_rows) > len(shown):
             texts.append(f"and {plural(len(all_rows) - len(shown), 'more line')}")
         hosts = variant.hosts
@@ -117,7 +118,7 @@ def _list_row_lines(row: StepRow, label_width: int, hosts_width: int) -> Iterato
             left = hosts = ""
 
 
-def _describe(variant: Variant, row: StepRow) -> str:
+def _describe_variant(variant: Variant, row: StepRow) -> str:
     """Return the summary of a variant, after its status unless that is a plain one and the row's mark shows it."""
     is_evident = variant.word in ("changed", "would change", "drift", "ok")
     if is_evident and variant.word == row.variants[0].word:
@@ -126,6 +127,7 @@ def _describe(variant: Variant, row: StepRow) -> str:
 
 
 def _format_table(rows: Sequence[StepRow]) -> Markup:
+    """Return the steps as an HTML table with a row for each variant; empty without steps."""
     if not rows:
         return Markup()
     lines = []
@@ -154,8 +156,9 @@ def _allow_breaks(label: str) -> Markup:
 
 
 def _format_variant(variant: Variant, row: StepRow) -> Markup:
+    """Return a variant's summary and diff as HTML. If the diff is shortened, add the whole one in a fold."""
     shown, all_rows = variant.split_rows()
-    parts = [*map(escape, _describe(variant, row).splitlines()), *map(_format_diff_row, shown)]
+    parts = [*map(escape, _describe_variant(variant, row).splitlines()), *map(_format_diff_row, shown)]
     html = Markup("<br>").join(parts)
     if all_rows:
         whole = Markup("<br>").join(map(_format_diff_row, all_rows))

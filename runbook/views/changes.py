@@ -54,13 +54,13 @@ def group_hosts(texts: Sequence[tuple[str, ChangeText]], addresses: Mapping[str,
 
     Hosts whose texts differ only in their own name or their own address, of those in `addresses`, share one.
     """
-    exact = _hosts_by_text(texts, {})
+    exact = _group_by_text(texts, {})
     if len(exact) == 1 or not addresses:
         return exact
-    return min(exact, _hosts_by_text(texts, addresses), key=len)
+    return min(exact, _group_by_text(texts, addresses), key=len)
 
 
-def _hosts_by_text(
+def _group_by_text(
     texts: Iterable[tuple[str, ChangeText]], addresses: Mapping[str, str]
 ) -> dict[ChangeText, list[str]]:
     """Group hosts by their texts, with placeholders for those in `addresses`."""

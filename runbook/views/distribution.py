@@ -70,6 +70,7 @@ class Distribution:
         return Table(pd.DataFrame(rows, columns=["host", "instances", "ports"]).astype({"instances": "int64"}))
 
     def svg(self) -> str:
+        """Return the picture as SVG: a row of boxes, or a bar, for each host."""
         counts = self.counts
         most = max(counts.values(), default=0)
         parts = [svg.text(0, 14, self.title, weight=600)]
@@ -79,20 +80,21 @@ class Distribution:
             if not count:
                 parts.append(svg.text(_LEFT, y + 15, "–"))
             elif most > ROW_HOLDS:
-                parts.append(self._bar(host, count, y, most))
+                parts.append(self._draw_bar(host, count, y, most))
             else:
-                parts += self._boxes(host, y)
+                parts += self._draw_boxes(host, y)
         bottom = _TOP + len(counts) * _ROW
         states = set(self.tasks["state"])
         parts += svg.legend({state: self.COLOURS[state] for state in self.COLOURS if state in states}, bottom + 10)
         return svg.picture(self.title, _LEFT + ROW_HOLDS * _BOX + 50, bottom + 24, parts)
 
-    def _bar(self, host: str, count: int, y: float, most: int) -> str:
+    def _draw_bar(self, host: str, count: int, y: float, most: int) -> str:
         length = ROW_HOLDS * _BOX * count / most
         bar = svg.bar(_LEFT, y, length, 22, self.COLOURS["running"])
         return svg.group(f"{host}: {count} instances", bar, svg.text(_LEFT + length + 6, y + 15, count))
 
-    def _boxes(self, host: str, y: float) -> list[str]:
+    def _draw_boxes(self, host: str, y: float) -> list[str]:
+        """Return an SVG box for each task on a host, with its ports and the colour of its state."""
         boxes = []
         for position, task in enumerate(self.tasks[self.tasks["host"] == host].to_dict("records")):
             x = _LEFT + position * _BOX

@@ -37,11 +37,11 @@ def evidence(*logs: str) -> str:
     lines = [line for log in logs for line in log.splitlines() if line.strip() and not _WARNING.search(line)]
     own = notable(_SYSLOG_PREFIX.sub("", line) for line in lines if not _OF_SYSTEMD.search(line))
     exits = [line for line in lines if "code=" in line and "status=0" not in line]
-    candidates = _errors(own) or own or exits or lines or [""]
+    candidates = _select_errors(own) or own or exits or lines or [""]
     return _SYSLOG_PREFIX.sub("", candidates[-1]).strip()
 
 
-def _errors(lines: list[str]) -> list[str]:
+def _select_errors(lines: list[str]) -> list[str]:
     """Return the lines that report an error. Many a warning has the word `failed` too."""
     return [line for line in lines if _RELEVANT.search(line) and not _WARNING.search(line)]
 
@@ -49,20 +49,20 @@ def _errors(lines: list[str]) -> list[str]:
 def relevant(lines: list[str], most: int = SHORT) -> list[str]:
     """Return the last lines that report an error, else those with a warning, else the last lines: at most `most`."""
     warnings = [line for line in lines if _WARNING.search(line)]
-    return (_errors(lines) or warnings or lines)[-most:]
+    return (_select_errors(lines) or warnings or lines)[-most:]
 
 
 def excerpt_html(text: object) -> str:
     """Return log lines as HTML: the relevant ones, and all of them after a click if there are more than `SHORT`."""
     lines = [line for line in str(text).splitlines() if line.strip()]
     if len(lines) <= SHORT:
-        return _lines(lines)
+        return _render_lines(lines)
     return (
-        f"<details><summary>{_lines(relevant(lines))}</summary>"
-        f'<div style="border-top:1px solid rgba(128,128,128,.4);margin-top:.3em">{_lines(lines)}</div></details>'
+        f"<details><summary>{_render_lines(relevant(lines))}</summary>"
+        f'<div style="border-top:1px solid rgba(128,128,128,.4);margin-top:.3em">{_render_lines(lines)}</div></details>'
     )
 
 
-def _lines(lines: list[str]) -> str:
+def _render_lines(lines: list[str]) -> str:
     style = "font-family:monospace;font-size:90%;white-space:pre-wrap"
     return f'<span style="{style}">{html.escape(chr(10).join(lines))}</span>'

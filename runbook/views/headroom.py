@@ -59,9 +59,10 @@ class Headroom:
 
     def svg(self) -> str:
         height = 30 + len(self.fullest) * _ROW
-        return svg.picture(self.title, _LEFT + _BAR + 230, height, self._parts(height))
+        return svg.picture(self.title, _LEFT + _BAR + 230, height, self._draw_parts(height))
 
-    def _parts(self, height: float) -> Iterator[str]:
+    def _draw_parts(self, height: float) -> Iterator[str]:
+        """Yield the SVG elements: the title, a bar for each shown gauge, and the line of the limit."""
         yield svg.text(0, 14, self.title, weight=600)
         for row, gauge in enumerate(self.fullest):
             y = 24 + row * _ROW

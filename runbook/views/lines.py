@@ -62,15 +62,15 @@ def fitted(lines: Iterable[Line], width: int) -> Iterator[Text]:
             if line.literal or cell_len(text) <= width:
                 yield Text(text, line.style)
             else:
-                yield from (Text(row, line.style) for row in _wrapped(text, width))
+                yield from (Text(row, line.style) for row in _wrap_text(text, width))
 
 
 def plain(lines: Iterable[Line], width: int) -> list[str]:
-    """Like `fitted`, without colours."""
+    """Return the lines as they are printed in `width` columns, as strings without colours."""
     return [text.plain for text in fitted(lines, width)]
 
 
-def _wrapped(text: str, width: int) -> Iterator[str]:
+def _wrap_text(text: str, width: int) -> Iterator[str]:
     """Break a text between words. Further rows are indented by one more level."""
     from rich.cells import cell_len
 

@@ -50,7 +50,7 @@ def shares(title: str, rows: Mapping[str, Mapping[str, float]]) -> Chart:
     parts = [svg.text(_NAMES + column * pitch, _TOP + 8, kind) for column, kind in enumerate(kinds)]
     for position, (name, row) in enumerate(rows.items()):
         y = _TOP + 16 + position * _ROW
-        parts.append(_row_name(name, y))
+        parts.append(_draw_row_name(name, y))
         for kind, share in row.items():
             x = _NAMES + kinds.index(kind) * pitch
             bars = svg.bar(x, y, length, 14, svg.EMPTY), svg.bar(x, y, length * min(1.0, share), 14, COLOURS[0])
@@ -66,7 +66,7 @@ def histograms(title: str, panels: Mapping[str, Sequence[float]], axis: str, uni
     for name, values in panels.items():
         for share in values:
             counts[name][min(9, int(share * 10))] += 1
-    scale, parts = _count_axis(max((max(bins) for bins in counts.values()), default=0))
+    scale, parts = _draw_count_axis(max((max(bins) for bins in counts.values()), default=0))
     pitch = _PLOT // max(1, len(panels))
     step = (pitch - 20) / 10
     for panel, (name, bins) in enumerate(counts.items()):
@@ -89,7 +89,7 @@ def stacked_rows(title: str, rows: Mapping[str, Mapping[str, int]]) -> Chart:
     parts = []
     for position, (name, row) in enumerate(rows.items()):
         x, y = float(_NAMES), _TOP + position * _ROW
-        parts.append(_row_name(name, y))
+        parts.append(_draw_row_name(name, y))
         for kind, count in sorted(row.items()):
             parts.append(svg.group(f"{name}, {kind}: {count}", svg.bar(x, y, count * scale, 14, legend[kind])))
             x += count * scale
@@ -101,7 +101,7 @@ def steps(title: str, values: Mapping[str, Series], targets: Mapping[str, Series
     """Return a line over time for each name, and its target as a dashed line. A value lasts until the next one."""
     points = [point for series in (*values.values(), *targets.values()) for point in series]
     times = _TimeAxis.of([time for time, _ in points])
-    scale, parts = _count_axis(max((count for _, count in points), default=0))
+    scale, parts = _draw_count_axis(max((count for _, count in points), default=0))
     legend = colours([*values, *targets])
     for lines, dashes in ((targets, "4 4"), (values, "none")):
         for name, series in lines.items():
@@ -113,22 +113,22 @@ def steps(title: str, values: Mapping[str, Series], targets: Mapping[str, Series
 def stacked_columns(title: str, columns: Mapping[float, Mapping[str, int]]) -> Chart:
     """Return a column at each time, in seconds since 1970, with a segment for each of its counts."""
     times = _TimeAxis.of(list(columns))
-    scale, parts = _count_axis(max((sum(column.values()) for column in columns.values()), default=0))
+    scale, parts = _draw_count_axis(max((sum(column.values()) for column in columns.values()), default=0))
     legend = colours(name for column in columns.values() for name in column)
     for time, column in columns.items():
         y = float(_BOTTOM)
         for name, count in sorted(column.items()):
             y -= count * scale
             bar = svg.bar(times.x(time) - 4, y, 8, count * scale, legend[name])
-            parts.append(svg.group(f"{_utc(time):%m-%d %H:%M}, {name}: {count}", bar))
+            parts.append(svg.group(f"{_to_utc(time):%m-%d %H:%M}, {name}: {count}", bar))
     return Chart(title, [*parts, *times.labels("%m-%d %H:%M")], _BOTTOM + 32, legend)
 
 
-def _row_name(name: str, y: float) -> str:
+def _draw_row_name(name: str, y: float) -> str:
     return svg.group(name, svg.text(0, y + 11, svg.cut(name, 16)))
 
 
-def _count_axis(most: int) -> tuple[float, list[str]]:
+def _draw_count_axis(most: int) -> tuple[float, list[str]]:
     """Return the pixels per unit of a vertical axis that reaches `most`, and its lines, at whole numbers only."""
     step = max(1, -(-most // 4))
     marks = range(0, max(1, most) + step, step)
@@ -153,10 +153,10 @@ class _TimeAxis:
     def labels(self, form: str) -> Iterator[str]:
         """Yield the first, middle and last time, or fewer where they would read the same."""
         times = (self.begin, (self.begin + self.end) / 2, self.end)
-        for label, time in {f"{_utc(time):{form}}": time for time in reversed(times)}.items():
+        for label, time in {f"{_to_utc(time):{form}}": time for time in reversed(times)}.items():
             yield svg.text(self.x(time), _BOTTOM + 16, label, anchor="middle")
         yield svg.text(_LEFT + _PLOT / 2, _BOTTOM + 31, "UTC", anchor="middle")
 
 
-def _utc(seconds: float) -> datetime:
+def _to_utc(seconds: float) -> datetime:
     return datetime.fromtimestamp(seconds, UTC)

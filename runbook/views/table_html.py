@@ -40,7 +40,9 @@ def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> 
     """
     if not any(column.cells for column in columns):
         return str(Markup("<p><b>{}</b> <small>(nothing to list)</small></p>").format(caption))
-    tables = (_table(part, "" if position else caption) for position, part in enumerate(split(columns, WIDTH, gap=2)))
+    tables = (
+        _render_table(part, "" if position else caption) for position, part in enumerate(split(columns, WIDTH, gap=2))
+    )
     if not searchable:
         return f'{STYLE}<div class="rb">{"".join(tables)}</div>'
     script = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
@@ -48,15 +50,15 @@ def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> 
     return f"{STYLE}<div>{boxes}<script>{script}</script></div>"
 
 
-def _table(columns: Sequence[TextColumn], caption: str) -> str:
+def _render_table(columns: Sequence[TextColumn], caption: str) -> str:
     title = Markup("<caption>{}</caption>").format(caption) if caption else ""
-    head = "".join(map(_heading, columns))
+    head = "".join(map(_render_heading, columns))
     rows = zip(*map(_format_cells, columns), strict=True)
     body = "".join(f"<tr>{''.join(row)}</tr>" for row in rows)
     return f"<table>{title}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
 
 
-def _heading(column: TextColumn) -> str:
+def _render_heading(column: TextColumn) -> str:
     if column.kind == "number":
         return f'<th class="n">{escape(column.name)}</th>'
     width = min(column.width, READABLE)  # a long word gives way if the font is wide
@@ -66,10 +68,11 @@ def _heading(column: TextColumn) -> str:
 
 def _format_cells(column: TextColumn) -> list[str]:
     is_prose = max(map(len, column.cells), default=0) > _PROSE
-    return [_cell(column.kind, text, is_prose=is_prose) for text in column.cells]
+    return [_render_cell(column.kind, text, is_prose=is_prose) for text in column.cells]
 
 
-def _cell(kind: str, text: str, *, is_prose: bool) -> str:
+def _render_cell(kind: str, text: str, *, is_prose: bool) -> str:
+    """Return a `td` element, styled for the kind of its column. A log is shown as an excerpt."""
     has_long_word = any(len(word) > LONGEST_WORD for word in text.split())
     name = _CLASSES.get(kind, "w" if has_long_word else "")
     attributes = f' class="{name}"' if name else ""

@@ -54,7 +54,7 @@ def split(columns: Sequence[TextColumn], width: int, gap: int) -> Iterator[list[
     if needed(columns) <= width:
         yield list(columns)
         return
-    key = _key(columns)
+    key = _select_key_columns(columns)
     others = [column for column in columns if all(column is not member for member in key)]
     part: list[TextColumn] = []
     for _, neighbours in groupby(others, key=lambda column: column.name.partition(" ")[0]):
@@ -66,7 +66,7 @@ def split(columns: Sequence[TextColumn], width: int, gap: int) -> Iterator[list[
     yield [*key, *part]
 
 
-def _key(columns: Sequence[TextColumn]) -> list[TextColumn]:
+def _select_key_columns(columns: Sequence[TextColumn]) -> list[TextColumn]:
     """Return the first column and, if it has a value twice, one more that identifies the rows, short if possible."""
     first, *others = columns
     if len(set(first.cells)) == len(first.cells):

@@ -58,7 +58,7 @@ class Table:
 
     def __post_init__(self) -> None:
         cells = self.cells
-        if masked := {name: cells[name].map(_masked) for name in self.logs if name in cells}:
+        if masked := {name: cells[name].map(_mask_cell) for name in self.logs if name in cells}:
             cells = cells.assign(**masked).astype(cells.dtypes.to_dict())
         object.__setattr__(self, "frame", to_typed(cells))
         object.__setattr__(self, "_origin", (self.frame, cells))
@@ -97,11 +97,11 @@ class Table:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         width = options.max_width
-        for position, part in enumerate(split(_unbroken(self._text_columns(), width), width + _GAP, _GAP)):
+        for position, part in enumerate(split(_keep_words_whole(self._text_columns(), width), width + _GAP, _GAP)):
             if position:
                 yield ""
             title = None if position else self.caption or None
-            yield _text_table(part, _widths(part, width, _GAP), title=title, title_justify="left")
+            yield _build_rich_table(part, _fit_widths(part, width, _GAP), title=title, title_justify="left")
 
     def __repr__(self) -> str:
         columns = [
@@ -112,7 +112,7 @@ class Table:
         return "\n".join([self.caption, *lines] if self.caption else lines).translate(VISIBLE)
 
 
-def _masked(cell: object) -> object:
+def _mask_cell(cell: object) -> object:
     return mask(cell) if isinstance(cell, str) else cell
 
 
@@ -124,7 +124,7 @@ def blank_missing(frame: pd.DataFrame) -> pd.DataFrame:
 def text_rows(frame: pd.DataFrame) -> list[dict[str, str]]:
     """Return the rows of the frame as texts by column name, with an empty text for each missing value."""
     records = blank_missing(frame).to_dict("records")
-    return [{str(name): _plain(value) for name, value in record.items()} for record in records]
+    return [{str(name): _format_value(value) for name, value in record.items()} for record in records]
 
 
 def folded(frame: pd.DataFrame, width: int | None = None) -> str:
@@ -138,8 +138,8 @@ def folded(frame: pd.DataFrame, width: int | None = None) -> str:
 
     width = width or min(shutil.get_terminal_size((WIDEST, 24)).columns, WIDEST)
     rows = text_rows(frame)
-    columns = _unbroken(_text_columns(frame, {}), width)
-    widths = _widths(columns, width, gap=2)
+    columns = _keep_words_whole(_text_columns(frame, {}), width)
+    widths = _fit_widths(columns, width, gap=2)
     console = Console(width=width, file=io.StringIO(), color_system=None, legacy_windows=False)
     with console.capture() as captured:
         if rows and widths is None:
@@ -147,11 +147,11 @@ def folded(frame: pd.DataFrame, width: int | None = None) -> str:
                 console.print(Text("\n".join(f"{name}: {value}" for name, value in row.items() if value)))
                 console.print()
         else:
-            console.print(_text_table(columns, widths, box=None))
+            console.print(_build_rich_table(columns, widths, box=None))
     return "\n".join(line.rstrip() for line in captured.get().rstrip().splitlines())
 
 
-def _unbroken(columns: Iterable[TextColumn], width: int) -> list[TextColumn]:
+def _keep_words_whole(columns: Iterable[TextColumn], width: int) -> list[TextColumn]:
     """Return the columns such that a word stays whole if `width` has room for it: a broken name cannot be copied."""
     unbroken = []
     for column in columns:
@@ -161,8 +161,8 @@ def _unbroken(columns: Iterable[TextColumn], width: int) -> list[TextColumn]:
     return unbroken
 
 
-def _widths(columns: Sequence[TextColumn], width: int, gap: int) -> list[int] | None:
-    """Return the width of each column, after the widest have given way; None if they cannot fit."""
+def _fit_widths(columns: Sequence[TextColumn], width: int, gap: int) -> list[int] | None:
+    """Return the width of each column, narrowing the widest until all fit; None if they cannot fit."""
     from rich.cells import cell_len
 
     def widest(column: TextColumn) -> int:
@@ -185,11 +185,12 @@ def _text_columns(frame: pd.DataFrame, kinds: Mapping[str, str]) -> list[TextCol
         present = [value for value in values if not isinstance(value, str) or value]
         numeric = present and all(isinstance(value, Real) and not isinstance(value, bool) for value in present)
         kind = kinds.get(str(name), "number" if numeric else "text")
-        columns.append(TextColumn(str(name), list(map(_plain, values)), kind))
+        columns.append(TextColumn(str(name), list(map(_format_value, values)), kind))
     return columns
 
 
-def _text_table(columns: Sequence[TextColumn], widths: Sequence[int] | None, **options: Any) -> RichTable:
+def _build_rich_table(columns: Sequence[TextColumn], widths: Sequence[int] | None, **options: Any) -> RichTable:
+    """Return the columns as a table of rich, with coloured states. `options` are passed to it."""
     from rich.table import Table as RichTable
     from rich.text import Text
 
@@ -205,7 +206,7 @@ def _text_table(columns: Sequence[TextColumn], widths: Sequence[int] | None, **o
     return table
 
 
-def _plain(value: object) -> str:
+def _format_value(value: object) -> str:
     """Return a value as text, and a float without trailing zeros: 0.1, not 0.100000, and 2097152, not 2.09715e+06."""
     if not isinstance(value, float):
         return str(value)

@@ -82,7 +82,7 @@ class Topology:
 def topology(site: Site, states: States | None = None) -> str:
     """Return the topology of a site as SVG text, with the states of its roles if they are given."""
     present: set[Role] = {role for role in ROLES if site.having(role)}
-    draw = _squares if states and len(site.hosts) > MANY else _cards
+    draw = _draw_squares if states and len(site.hosts) > MANY else _draw_cards
     cards, height = draw(site, 490 if "registry_web" in present else 410, states or {})
     description = "; ".join(f"{host.name}: {', '.join(host.roles)}" for host in site.hosts)
     parts = [
@@ -91,9 +91,9 @@ def topology(site: Site, states: States | None = None) -> str:
         f"<title>Topology of {escape(site.name)}</title><desc>{escape(description)}</desc><style>{STYLE}</style>",
         '<defs><marker id="runbook-tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" '
         'orient="auto-start-reverse"><path class="tip" d="M0 0 8 4 0 8z"/></marker></defs>',
-        _users(),
-        *_connections(site, present),
-        *(_service(site, role, states or {}) for role in ROLES if role in present),
+        _draw_users(),
+        *_draw_connections(site, present),
+        *(_draw_service(site, role, states or {}) for role in ROLES if role in present),
         *cards,
         "</svg>",
     ]
@@ -103,7 +103,8 @@ def topology(site: Site, states: States | None = None) -> str:
 # services
 
 
-def _service(site: Site, role: Role, states: States) -> str:
+def _draw_service(site: Site, role: Role, states: States) -> str:
+    """Return the SVG box of a role with its hosts. With `states`, name the first failed host instead, if any."""
     facts = ROLES[role]
     left, top, width = facts.box
     hosts = site.having(role)
@@ -125,7 +126,7 @@ def _service(site: Site, role: Role, states: States) -> str:
     )
 
 
-def _users() -> str:
+def _draw_users() -> str:
     return (
         f'<g><rect class="card" x="{MARGIN}" y="16" width="{WIDTH - 2 * MARGIN}" height="42" rx="8"/>'
         f'<text class="name" x="{MARGIN + 12}" y="42">Users and this runbook</text>'
@@ -137,7 +138,7 @@ def _users() -> str:
 # connections
 
 
-def _connections(site: Site, present: set[Role]) -> Iterator[str]:
+def _draw_connections(site: Site, present: set[Role]) -> Iterator[str]:
     """Yield an arrow for each connection, from the client to the server, with the port of the server."""
     mesos, client_port = site.mesos, str(site.zookeeper.client_port)
     from_users: dict[Role, str] = {
@@ -147,75 +148,77 @@ def _connections(site: Site, present: set[Role]) -> Iterator[str]:
     }
     for role, label in from_users.items():
         if role in present:
-            yield from _down(_middle(role), USERS_BOTTOM, _top(role), label)
+            yield from _draw_arrow_down(_get_middle(role), USERS_BOTTOM, _get_top(role), label)
         if {role, "zookeeper"} <= present:
-            yield from _down(_middle(role), _top(role) + BOX_HEIGHT, _top("zookeeper"), client_port)
+            yield from _draw_arrow_down(
+                _get_middle(role), _get_top(role) + BOX_HEIGHT, _get_top("zookeeper"), client_port
+            )
     if {"marathon", "mesos_master"} <= present:
         libprocess = str(site.marathon.libprocess_port or "any port")
-        yield from _both_ways("marathon", "mesos_master", str(mesos.master.port), libprocess)
+        yield from _draw_arrow_pair("marathon", "mesos_master", str(mesos.master.port), libprocess)
     if {"mesos_master", "mesos_slave"} <= present:
-        yield from _both_ways("mesos_master", "mesos_slave", str(mesos.slave.port), str(mesos.master.port))
-    middle = _middle("docker")
+        yield from _draw_arrow_pair("mesos_master", "mesos_slave", str(mesos.slave.port), str(mesos.master.port))
+    middle = _get_middle("docker")
     if {"mesos_slave", "docker"} <= present:
-        left, right, y = _right("mesos_slave"), ROLES["docker"].box[0], _top("docker") + BOX_HEIGHT // 2
-        yield _line(f"M{left} {y}H{right - 2}")
-        yield _label((left + right) // 2, y - 7, "socket", "middle")
-        yield _line(f"M{middle} {USERS_BOTTOM}V{_top('docker') - 2}")
+        left, right, y = _get_right_edge("mesos_slave"), ROLES["docker"].box[0], _get_top("docker") + BOX_HEIGHT // 2
+        yield _draw_arrow(f"M{left} {y}H{right - 2}")
+        yield _draw_label((left + right) // 2, y - 7, "socket", "middle")
+        yield _draw_arrow(f"M{middle} {USERS_BOTTOM}V{_get_top('docker') - 2}")
         tasks = str(mesos.slave.ports).strip("[]").replace(",", ", ")
-        yield _label(middle - 7, USERS_BOTTOM + 22, f"tasks: {tasks}", "end")
+        yield _draw_label(middle - 7, USERS_BOTTOM + 22, f"tasks: {tasks}", "end")
     if {"docker", "registry"} <= present:
         label = f"{site.registry.port} pull, push"
-        yield from _down(middle, _top("docker") + BOX_HEIGHT, _top("registry"), label)
+        yield from _draw_arrow_down(middle, _get_top("docker") + BOX_HEIGHT, _get_top("registry"), label)
     if "registry_web" in present:
-        edge, side, y = WIDTH - MARGIN - 10, _right("registry_web"), _top("registry_web") + BOX_HEIGHT // 2
-        yield _line(f"M{edge} {USERS_BOTTOM}V{y}H{side + 2}")
-        yield _label((edge + side) // 2, y - 7, str(site.registry_web.port), "middle")
-        bottom = _top("registry") + BOX_HEIGHT  # there is a registry, because the role requires one
-        yield _line(f"M{middle} {_top('registry_web')}V{bottom + 2}")
-        yield _label(middle + 7, (bottom + _top("registry_web")) // 2 + 4, str(site.registry.port))
+        edge, side, y = WIDTH - MARGIN - 10, _get_right_edge("registry_web"), _get_top("registry_web") + BOX_HEIGHT // 2
+        yield _draw_arrow(f"M{edge} {USERS_BOTTOM}V{y}H{side + 2}")
+        yield _draw_label((edge + side) // 2, y - 7, str(site.registry_web.port), "middle")
+        bottom = _get_top("registry") + BOX_HEIGHT  # there is a registry, because the role requires one
+        yield _draw_arrow(f"M{middle} {_get_top('registry_web')}V{bottom + 2}")
+        yield _draw_label(middle + 7, (bottom + _get_top("registry_web")) // 2 + 4, str(site.registry.port))
 
 
-def _top(role: Role) -> int:
+def _get_top(role: Role) -> int:
     return ROLES[role].box[1]
 
 
-def _right(role: Role) -> int:
+def _get_right_edge(role: Role) -> int:
     left, _, width = ROLES[role].box
     return left + width
 
 
-def _middle(role: Role) -> int:
+def _get_middle(role: Role) -> int:
     left, _, width = ROLES[role].box
     return left + width // 2
 
 
-def _down(x: int, top: int, bottom: int, label: str) -> Iterator[str]:
-    yield _line(f"M{x} {top}V{bottom - 2}")
-    yield _label(x + 7, (top + bottom) // 2 + 4, label)
+def _draw_arrow_down(x: int, top: int, bottom: int, label: str) -> Iterator[str]:
+    yield _draw_arrow(f"M{x} {top}V{bottom - 2}")
+    yield _draw_label(x + 7, (top + bottom) // 2 + 4, label)
 
 
-def _both_ways(left: Role, right: Role, port_right: str, port_left: str) -> Iterator[str]:
+def _draw_arrow_pair(left: Role, right: Role, port_right: str, port_left: str) -> Iterator[str]:
     """Yield arrows in both directions between neighbouring services, each with its destination port."""
-    begin, end = _right(left), ROLES[right].box[0]
-    y = _top(left) + BOX_HEIGHT // 2
-    yield _line(f"M{begin} {y - 9}H{end - 2}")
-    yield _label((begin + end) // 2, y - 16, port_right, "middle")
-    yield _line(f"M{end} {y + 9}H{begin + 2}")
-    yield _label((begin + end) // 2, y + 25, port_left, "middle")
+    begin, end = _get_right_edge(left), ROLES[right].box[0]
+    y = _get_top(left) + BOX_HEIGHT // 2
+    yield _draw_arrow(f"M{begin} {y - 9}H{end - 2}")
+    yield _draw_label((begin + end) // 2, y - 16, port_right, "middle")
+    yield _draw_arrow(f"M{end} {y + 9}H{begin + 2}")
+    yield _draw_label((begin + end) // 2, y + 25, port_left, "middle")
 
 
-def _line(path: str) -> str:
+def _draw_arrow(path: str) -> str:
     return f'<path class="edge" d="{path}" marker-end="url(#runbook-tip)"/>'
 
 
-def _label(x: float, y: float, text: str, anchor: str = "start") -> str:
+def _draw_label(x: float, y: float, text: str, anchor: str = "start") -> str:
     return f'<text class="port" x="{x}" y="{y}" text-anchor="{anchor}">{escape(text)}</text>'
 
 
 # hosts
 
 
-def _cards(site: Site, top: int, states: States) -> tuple[list[str], int]:
+def _draw_cards(site: Site, top: int, states: States) -> tuple[list[str], int]:
     """Return a card for each host, in rows that begin at `top`, and the resulting height of the whole picture."""
     columns = min(4, max(3, math.isqrt(len(site.hosts))))
     gap = 14
@@ -223,30 +226,30 @@ def _cards(site: Site, top: int, states: States) -> tuple[list[str], int]:
     parts: list[str] = []
     for begin in range(0, len(site.hosts), columns):
         hosts = site.hosts[begin : begin + columns]
-        row = [_card(host, width, states) for host in hosts]
+        row = [_draw_card(host, width, states) for host in hosts]
         height = max(tall for _, tall in row)
         for column, (content, _) in enumerate(row):
             left = MARGIN + column * (width + gap)
-            kind = "card bad" if _worst(hosts[column], states) is Tone.BAD else "card"
+            kind = "card bad" if _find_worst_tone(hosts[column], states) is Tone.BAD else "card"
             frame = f'<rect class="{kind}" width="{width}" height="{height}" rx="8"/>'
             parts.append(f'<g transform="translate({left} {top})">{frame}{content}</g>')
         top += height + gap
     return parts, top + MARGIN - gap
 
 
-def _worst(host: HostParameters, states: States) -> Tone | None:
+def _find_worst_tone(host: HostParameters, states: States) -> Tone | None:
     """Return the tone of the worst state on a host; None without states."""
     tones = {mark_of(states[host.name, role]).tone for role in host.roles} if states else set()
     return next((tone for tone in (Tone.BAD, Tone.WARNING, Tone.QUIET, Tone.GOOD) if tone in tones), None)
 
 
-def _squares(site: Site, top: int, states: States) -> tuple[list[str], int]:
+def _draw_squares(site: Site, top: int, states: States) -> tuple[list[str], int]:
     """Return a small square for each host in the colour of its worst state, and the height of the whole picture."""
     columns = (WIDTH - 2 * MARGIN) // _PITCH
     parts = []
     for number, host in enumerate(site.hosts):
         x, y = MARGIN + number % columns * _PITCH, top + number // columns * _PITCH
-        colour = (_worst(host, states) or Tone.QUIET).colour
+        colour = (_find_worst_tone(host, states) or Tone.QUIET).colour
         title = ", ".join(f"{ROLES[role].title}: {states[host.name, role]}" for role in host.roles)
         parts.append(
             f'<rect x="{x}" y="{y}" width="{_SQUARE}" height="{_SQUARE}" rx="3" fill="{colour}">'
@@ -255,14 +258,14 @@ def _squares(site: Site, top: int, states: States) -> tuple[list[str], int]:
     return parts, top + -(-len(site.hosts) // columns) * _PITCH + MARGIN
 
 
-def _card(host: HostParameters, width: int, states: States) -> tuple[str, int]:
+def _draw_card(host: HostParameters, width: int, states: States) -> tuple[str, int]:
     """Return the card of a host without its frame, and its height."""
     parts = [
         f'<text class="name" x="12" y="25">{escape(host.name)}</text>'
         f'<text class="quiet" x="{width - 12}" y="25" text-anchor="end">{escape(host.address)}</text>'
     ]
     x, y = 12, 38
-    for text, colour, title in _chips(host, states):
+    for text, colour, title in _list_role_chips(host, states):
         size = round(len(text) * 6.3) + 16
         if x + size > width - 8 and x > 12:
             x, y = 12, y + 28
@@ -277,7 +280,7 @@ def _card(host: HostParameters, width: int, states: States) -> tuple[str, int]:
     return "".join(parts), y + 34
 
 
-def _chips(host: HostParameters, states: States) -> Iterable[tuple[str, str, str]]:
+def _list_role_chips(host: HostParameters, states: States) -> Iterable[tuple[str, str, str]]:
     """Yield the text, the colour and the tooltip for each role of a host."""
     for role in host.roles:
         title = ROLES[role].title

@@ -79,17 +79,18 @@ class Usage:
         return frame.assign(port_count_used=used).sort_values("host", ignore_index=True)
 
     def svg(self) -> str:
+        """Return the picture as SVG: bars for up to `FEW` active slaves, else curves. A paragraph if there is none."""
         active = self.active
         if active.empty:
             return f"<p>{escape(self.problem or 'no active slaves')}</p>"
         if len(active) <= FEW:
-            parts, width, height = [*self._bars(active)], _LEFT + 4 * _COLUMN, 22 + len(active) * _ROW
+            parts, width, height = [*self._draw_bars(active)], _LEFT + 4 * _COLUMN, 22 + len(active) * _ROW
         else:
-            parts, width, height = [*self._curves(active)], 2 * _PANEL + 40, 2 * (_HEIGHT + 62)
+            parts, width, height = [*self._draw_curves(active)], 2 * _PANEL + 40, 2 * (_HEIGHT + 62)
         legend = svg.legend({"used": USED, "free": svg.EMPTY}, height + 6)
         return svg.picture(f"used and free on {len(active)} slaves", width, height + 26, [*parts, *legend])
 
-    def _bars(self, active: pd.DataFrame) -> Iterator[str]:
+    def _draw_bars(self, active: pd.DataFrame) -> Iterator[str]:
         """Yield a row for each slave, with a bar for each resource."""
         for row, host in enumerate(active["host"]):
             yield svg.text(0, 38 + row * _ROW, svg.cut(host, 16))
@@ -105,7 +106,7 @@ class Usage:
                     svg.text(x, y + 11, f"{number(amounts['used'])} of {number(amounts['total'])}"),
                 )
 
-    def _curves(self, active: pd.DataFrame) -> Iterator[str]:
+    def _draw_curves(self, active: pd.DataFrame) -> Iterator[str]:
         """Yield a panel for each resource, with the used share of each slave, highest first."""
         for panel, resource in enumerate(self.RESOURCES):
             x, y = panel % 2 * (_PANEL + 40), panel // 2 * (_HEIGHT + 62) + 34
@@ -115,7 +116,7 @@ class Usage:
                 f"{x + _PANEL * position / (len(shares) - 1):.1f},{y + _HEIGHT * (1 - share):.1f}"
                 for position, share in enumerate(shares)
             )
-            total = f"{resource.amounts(frame.sum())} used ({_share(frame):.0%})"
+            total = f"{resource.amounts(frame.sum())} used ({_compute_used_share(frame):.0%})"
             full, idle = sum(share >= 0.95 for share in shares), sum(share == 0 for share in shares)
             yield svg.text(x, y - 20, resource.name, weight=600)
             yield svg.text(x, y - 5, total)
@@ -130,27 +131,30 @@ class Usage:
         return f'<div class="runbook-usage">{svg.to_html(self.svg())}</div>'
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        """Yield a table for the terminal: a row per active slave, if there are few, and the total."""
         active = self.active
         table = RichTable("", *(f"{resource.name} used" for resource in self.RESOURCES), show_edge=False)
         frames = [(resource, resource.of(active)) for resource in self.RESOURCES]
         for row, host in enumerate(active["host"] if len(active) <= FEW else []):
-            table.add_row(str(host), *(_cell(resource, frame.iloc[row]) for resource, frame in frames))
-        totals = [(resource, frame.sum(), _share(frame)) for resource, frame in frames]
-        table.add_row("all", *(_cell(resource, total, share) for resource, total, share in totals))
+            table.add_row(str(host), *(_format_bar(resource, frame.iloc[row]) for resource, frame in frames))
+        totals = [(resource, frame.sum(), _compute_used_share(frame)) for resource, frame in frames]
+        table.add_row("all", *(_format_bar(resource, total, share) for resource, total, share in totals))
         yield Text(self.problem) if self.problem else table
 
     def __repr__(self) -> str:
         active = self.active
-        shares = ", ".join(f"{resource.name} {_share(resource.of(active)):.0%}" for resource in self.RESOURCES)
+        shares = ", ".join(
+            f"{resource.name} {_compute_used_share(resource.of(active)):.0%}" for resource in self.RESOURCES
+        )
         return self.problem or f"Usage of {len(active)} slaves: {shares}"
 
 
-def _share(frame: pd.DataFrame) -> float:
+def _compute_used_share(frame: pd.DataFrame) -> float:
     """Return the used share of all slaves together, from 0 to 1."""
     total = float(frame["total"].sum())
     return float(frame["used"].sum()) / total if total else 0.0
 
 
-def _cell(resource: _Resource, row: pd.Series[float], share: float | None = None) -> Text:
+def _format_bar(resource: _Resource, row: pd.Series[float], share: float | None = None) -> Text:
     full = round(10 * (row["share"] if share is None else share))
     return Text.assemble(("█" * full, "blue"), ("░" * (10 - full), "dim"), f" {resource.amounts(row)}")

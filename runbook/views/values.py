@@ -27,7 +27,7 @@ def changed_rows(diff: str) -> list[str]:
     rows: list[str] = []
     enclosing: list[str] = []
     for kind, row in diff_lines(_STRAY_BRACKET.sub(r" \2,\n\3\1\2", diff)):
-        enclosing = [outer for outer in enclosing if _indentation(outer) < _indentation(row)]
+        enclosing = [outer for outer in enclosing if _measure_indentation(outer) < _measure_indentation(row)]
         if kind in ("head", "hunk"):
             continue
         if not row.startswith(" "):
@@ -38,7 +38,7 @@ def changed_rows(diff: str) -> list[str]:
     return rows
 
 
-def _indentation(row: str) -> int:
+def _measure_indentation(row: str) -> int:
     text = row[1:]  # after the sign
     return len(text) - len(text.lstrip())
 

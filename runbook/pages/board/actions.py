@@ -41,23 +41,23 @@ class _BoardStep(ApiStep[Marathon, State]):
 
     site: Site
 
-    def _guarded(self, change: Change, *transitions: AppTransition) -> Change:
+    def _add_data_gate(self, change: Change, *transitions: AppTransition) -> Change:
         """Return the change with the gate of its data. Raises StepFailed like `DataWriters.beside`."""
         writers = DataWriters(self.site, [item.desired for item in transitions if item.desired])
         return guarded(change, self.site, *map(writers.beside, transitions))
 
-    def _accepted(self, deployment: str | None) -> None:
+    def _note_deployment(self, deployment: str | None) -> None:
         """Record the deployment that carries out the change."""
         if deployment:
             emit_note(Note.detail(f"{self.label}: deployment {deployment} started"))
 
-    def _deploy(self, client: Marathon, request: Callable[[], AppChange]) -> AppChange:
+    def _start_deployment(self, client: Marathon, request: Callable[[], AppChange]) -> AppChange:
         """Send a request that starts a deployment. Raises AppLocked, with the cause, if another one locks the app."""
         try:
             applied = request()
         except AppLocked as locked:
             raise explain_lock(client, locked, lambda: slaves_of(self.site)) from locked
-        self._accepted(applied.deployment)
+        self._note_deployment(applied.deployment)
         return applied
 
 
@@ -76,6 +76,7 @@ class Scale(_BoardStep[App | None]):
         return client.find(self.app)
 
     def plan(self, state: App | None) -> Change | None:
+        """Return the gated change of the instance count, or None if equal. Raises StepFailed if the app is gone."""
         if state is None:
             raise StepFailed(f"{app_id(self.app)} does not exist", "it was deleted meanwhile: select another app")
         current, tasks = state["instances"], None
@@ -90,10 +91,10 @@ class Scale(_BoardStep[App | None]):
             f"-instances: {current}\n+instances: {self.instances}\n",
         )
         change = Change(summary, diff, gate=CHANGE, consequence=consequence, evidence=tasks)
-        return self._guarded(change, AppTransition.scaling(state, self.instances))
+        return self._add_data_gate(change, AppTransition.scaling(state, self.instances))
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
-        return self._deploy(client, lambda: client.scale(self.app, self.instances))
+        return self._start_deployment(client, lambda: client.scale(self.app, self.instances))
 
 
 @dataclass(frozen=True)
@@ -110,6 +111,7 @@ class Restart(_BoardStep[App | None]):
         return client.find(self.app)
 
     def plan(self, state: App | None) -> Change | None:
+        """Return the gated change that replaces all tasks, or None without any. Raises StepFailed without the app."""
         if state is None:
             raise StepFailed(f"{app_id(self.app)} does not exist", "it was deleted meanwhile: select another app")
         ids = sorted(task["id"] for task in state["tasks"])
@@ -118,10 +120,10 @@ class Restart(_BoardStep[App | None]):
         diff = "".join(f"-{task}\n" for task in ids)
         summary, tasks = f"replace {plural(len(ids), 'task')}", named_tasks(state["tasks"], self.site)
         change = Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
-        return self._guarded(change, AppTransition(state, state))
+        return self._add_data_gate(change, AppTransition(state, state))
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
-        return self._deploy(client, lambda: client.restart(self.app))
+        return self._start_deployment(client, lambda: client.restart(self.app))
 
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
         """Do nothing: the deployment that Marathon accepted replaces the tasks."""
@@ -146,7 +148,7 @@ class KillTask(_BoardStep[App | None]):
             return None
         consequence = f"{self.label}; Marathon then starts another one"
         change = Change("end the task", f"-{self.task}\n", gate=KILL, consequence=consequence)
-        return self._guarded(change, AppTransition.killing(state, self.task))
+        return self._add_data_gate(change, AppTransition.killing(state, self.task))
 
     def apply(self, client: Marathon, change: Change) -> None:
         client.kill_task(self.app, self.task)
@@ -175,29 +177,30 @@ class RollBack(_BoardStep[_Rollback | None]):
         return f"roll back deployment {self.deployment}"
 
     def read(self, client: Marathon) -> _Rollback | None:
-        deployment = self._find(client)
+        deployment = self._find_deployment(client)
         if deployment is None:
             return None
         return deployment, rollback_transitions(client, deployment)
 
-    def _find(self, client: Marathon) -> Mapping[str, Any] | None:
+    def _find_deployment(self, client: Marathon) -> Mapping[str, Any] | None:
         return next((item for item in client.deployments() if item["id"] == self.deployment), None)
 
     def plan(self, state: _Rollback | None) -> Change | None:
+        """Return the gated change that rolls the deployment back, or None if it has ended."""
         if state is None:
             return None
         deployment, transitions = state
         apps, started = ", ".join(deployment["affectedApps"]), deployment["version"]
         consequence = f"cancel the deployment of {apps} (started {started}), and restore the previous state"
         change = Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
-        return self._guarded(change, *transitions)
+        return self._add_data_gate(change, *transitions)
 
     def apply(self, client: Marathon, change: Change) -> str:
         deployment = client.roll_back(self.deployment)
-        self._accepted(deployment)
+        self._note_deployment(deployment)
         return deployment
 
     def verify(self, client: Marathon, change: Change | None, applied: str | None) -> None:
         """Wait until Marathon has cancelled the deployment. Raises StepFailed if it has not after `CANCELLED` s."""
-        poll(lambda: self._find(client) is None, seconds=CANCELLED)
+        poll(lambda: self._find_deployment(client) is None, seconds=CANCELLED)
         super().verify(client, change, applied)

@@ -61,11 +61,12 @@ class AppPage:
         """The id of the shown app."""
         self._app_source: Source[tuple[Mapping[str, Any], Sequence[Row]]] | None = None
         self._output_source: Source[str] | None = None
-        self._create(labels)
+        self._create_widgets(labels)
         self._show_nothing()
 
-    def _create(self, labels: Labels) -> None:
-        self._heading, self._definition, self._error = ipywidgets.HTML(), ipywidgets.HTML(), ipywidgets.HTML()
+    def _create_widgets(self, labels: Labels) -> None:
+        """Create the widgets as attributes, and arrange them in `widget`."""
+        self._heading, self._render_definition, self._error = ipywidgets.HTML(), ipywidgets.HTML(), ipywidgets.HTML()
         self._number = ipywidgets.BoundedIntText(description=labels("number"), min=0, max=100_000)
         self._number.add_class("bd-instances")
         self._buttons = (
@@ -75,7 +76,7 @@ class AppPage:
         )
         self._kill = button(labels("kill"), self._on_kill, labels("kill"))
         self._stream = ipywidgets.ToggleButtons(options=["stdout", "stderr"]).add_class("bd-tabs")
-        self._stream.observe(lambda _: self._follow(), "value")
+        self._stream.observe(lambda _: self._follow_output(), "value")
         self._following = button(labels("stop"), self._on_follow, labels("follow"))
         self._output = OutputView(label=labels("log"))
         self.tasks = DataTable(
@@ -83,14 +84,14 @@ class AppPage:
             rows.instance_columns(labels),
             labels,
             self._lock,
-            lambda _: self._follow(),
+            lambda _: self._follow_output(),
             searchable=False,
         )
         self.fit = DataTable(labels("fit"), rows.fit_columns(labels), labels, self._lock, sort=0)
         self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._output])
         self._log.add_class("bd-output")
         fit = ipywidgets.VBox([markup.title(labels("fit")), self.fit]).add_class("bd-half")
-        definition = ipywidgets.VBox([markup.title(labels("definition")), self._definition]).add_class("bd-half")
+        definition = ipywidgets.VBox([markup.title(labels("definition")), self._render_definition]).add_class("bd-half")
         close = button(labels("back"), self.close, labels("back"))
         self._parts = ipywidgets.VBox(
             [
@@ -108,12 +109,12 @@ class AppPage:
         self.close()
         with self._lock:
             self.name, self._number.disabled = name, True
-            markup.put(self._heading, _title_of(name, badge("", self._labels("reading"))))
+            markup.put(self._heading, _render_title(name, badge("", self._labels("reading"))))
             self.tasks.select(None)
             self.tasks.fill(())
             self.fit.fill(())
             marathon = Marathon.of(self._site)
-            read = partial(self._read, marathon, name)
+            read = partial(self._read_app, marathon, name)
             self._app_source = Source(f"app {name}", read, 4.0, self._on_app, marathon.close, marathon.close)
             set_visible(True, self._parts)
             set_visible(False, self._log)
@@ -152,12 +153,15 @@ class AppPage:
         mesos = self._mesos()
         return {**self._site.names, **(mesos.names if mesos else {})}
 
-    def _read(self, marathon: Marathon, name: str, publish: Publish[tuple[Mapping[str, Any], Sequence[Row]]]) -> None:
+    def _read_app(
+        self, marathon: Marathon, name: str, publish: Publish[tuple[Mapping[str, Any], Sequence[Row]]]
+    ) -> None:
         app, mesos = marathon.app(name), self._mesos()
         capacity = ClusterCapacity(mesos.cluster.slaves if mesos else ()).seen_by(marathon)
-        publish((app, _fit_rows(capacity.place(app), self._names)))
+        publish((app, _build_fit_rows(capacity.place(app), self._names)))
 
     def _on_app(self, source: Source[tuple[Mapping[str, Any], Sequence[Row]]]) -> None:
+        """Show the app's new data or error in the widgets, unless another app was opened meanwhile."""
         reading = source.reading
         with self._lock:
             if source is not self._app_source:
@@ -167,17 +171,17 @@ class AppPage:
                 return
             app, fit = reading.data
             state = rows.app_state(app)
-            markup.put(self._heading, _title_of(app["id"], badge(state)))
+            markup.put(self._heading, _render_title(app["id"], badge(state)))
             if self._number.disabled:  # until the first answer
                 self._number.value, self._number.disabled = app["instances"], False
             self.tasks.fill(rows.instance_rows(app["tasks"], self._names))
             self.fit.fill(fit)
-            markup.put(self._definition, _definition(app))
+            markup.put(self._render_definition, _render_definition(app))
 
     # the output of a task
 
-    def _follow(self) -> None:
-        """Read the output of the selected task every two seconds."""
+    def _follow_output(self) -> None:
+        """Stop the thread that reads a task's output, and start one for the selected task, if any."""
         with self._lock:
             before, self._output_source = self._output_source, None
             task = self.tasks.selected
@@ -212,7 +216,7 @@ class AppPage:
         if source is not None:
             source.close()
         else:
-            self._follow()
+            self._follow_output()
 
     # actions
 
@@ -233,12 +237,12 @@ class AppPage:
             self._start(KillTask(self._site, self.name, self.tasks.selected))
 
 
-def _title_of(name: str, state: str) -> str:
+def _render_title(name: str, state: str) -> str:
     return Markup('<h2 class="bd-app">{} {}</h2>').format(mono(name), state)
 
 
-def _definition(app: Mapping[str, Any]) -> str:
-    """Return the fields of an app. Secrets are masked, and so are all values of its environment."""
+def _render_definition(app: Mapping[str, Any]) -> str:
+    """Return an app's fields as HTML. Secrets are masked, and so are all values of its environment."""
     values = {path: MASK if path.startswith("env.") else value for path, value in field_values(mask_data(app)).items()}
     shown = {path: value for path, value in values.items() if value not in ("nothing", "null", "[]", "{}", '""')}
     items = definitions((path, mono(value)) for path, value in sorted(shown.items()))
@@ -248,7 +252,7 @@ def _definition(app: Mapping[str, Any]) -> str:
 _FITS = {True: "ok", False: "skipped", None: "unknown"}
 
 
-def _fit_rows(placement: AppPlacement, names: Mapping[str, str]) -> Sequence[Row]:
+def _build_fit_rows(placement: AppPlacement, names: Mapping[str, str]) -> Sequence[Row]:
     """Return for each slave whether one more instance fits, and what is missing."""
     fits = ((fit.slave.hostname, fit) for fit in placement.slaves)
     return [(host, names.get(host, host), _FITS[fit.fits], fit.reason) for host, fit in fits]

@@ -45,7 +45,7 @@ def resources(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Ch
 def instances(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Chart:
     """Return the number of tasks on the hosts with the most tasks, by app."""
     hosts = {slave.id: host_name(slave, names) for slave in mesos.cluster.slaves}
-    named = _most_frequent(mesos.cluster.tasks)
+    named = _find_most_frequent(mesos.cluster.tasks)
     counts: dict[str, Counter[str]] = defaultdict(Counter, {host: Counter() for host in hosts.values()})
     for task in mesos.cluster.tasks:
         counts[hosts.get(task.slave_id, "?")][task.name if task.name in named else _OTHERS] += 1
@@ -68,13 +68,13 @@ def failures(tasks: Sequence[TaskRecord], labels: Labels) -> Chart:
     ended = [(task.ended, task.name) for task in tasks if task.ended]
     times = [time for time, _ in ended] or [0.0]
     width = max(60.0, (max(times) - min(times)) / 40)
-    named = _most_frequent(tasks)
+    named = _find_most_frequent(tasks)
     counts: dict[float, Counter[str]] = defaultdict(Counter)
     for time, name in ended:
         counts[time // width * width][name if name in named else _OTHERS] += 1
     return plots.stacked_columns(labels("failures_chart"), counts)
 
 
-def _most_frequent(tasks: Iterable[TaskRecord]) -> set[str]:
+def _find_most_frequent(tasks: Iterable[TaskRecord]) -> set[str]:
     """Return the names of the tasks that get a colour of their own; the last colour is for all others."""
     return {name for name, _ in Counter(task.name for task in tasks).most_common(SERIES - 1)}

@@ -40,23 +40,24 @@ class ChartsView:
     def show(self, tab: str) -> None:
         """Draw the charts of this tab from now on. Only the tabs `slaves` and `apps` have charts."""
         self._tab = tab
-        self._submit()
+        self._request_drawing()
 
     def update(self, mesos: MesosState, samples: Sequence[ProgressSample]) -> None:
         """Replace the data, and draw again if `INTERVAL` has passed."""
         self._mesos, self._samples = mesos, samples
         if self._due():
-            self._submit()
+            self._request_drawing()
 
     def close(self) -> None:
         """End the thread."""
         self._worker.close()
 
-    def _submit(self) -> None:
+    def _request_drawing(self) -> None:
         if self._tab in ("slaves", "apps") and self._mesos is not None:
-            self._worker.submit(partial(self._draw, self._tab, self._mesos, tuple(self._samples)))
+            self._worker.submit(partial(self._draw_charts, self._tab, self._mesos, tuple(self._samples)))
 
-    def _draw(self, tab: str, mesos: MesosState, samples: Sequence[ProgressSample], token: CancelToken) -> None:
+    def _draw_charts(self, tab: str, mesos: MesosState, samples: Sequence[ProgressSample], token: CancelToken) -> None:
+        """Draw the two charts of a tab into their widgets. Raises Superseded if the job is cancelled."""
         names, labels = {**self._site.names, **mesos.names}, self._labels
         pictures: dict[str, Callable[[], Chart] | str] = {
             "resources": lambda: charts.resources(mesos, names, labels),
@@ -70,11 +71,11 @@ class ChartsView:
             }
         for name, picture in pictures.items():
             token.check()
-            self._put(name, quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
+            self._show_html(name, quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
 
-    def _put(self, name: str, content: str) -> None:
+    def _show_html(self, name: str, content: str) -> None:
         with self._lock:
             markup.put(self._html[name], content)
 
     def _on_error(self, error: RunbookError) -> None:
-        self._put("resources" if self._tab == "slaves" else "progress", error_message(error))
+        self._show_html("resources" if self._tab == "slaves" else "progress", error_message(error))

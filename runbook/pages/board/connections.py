@@ -51,14 +51,14 @@ def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sour
         add("marathon", lambda publish: publish(readers.marathon_state(marathon, mesos, site)), 5.0, marathon)
         add("events", lambda publish: readers.marathon_events(stream, publish, events), 2.0, stream)
     if needs("docker", "containers"):
-        sources["containers"] = _containers(site, changed)
+        sources["containers"] = _create_containers_source(site, changed)
     if needs("registry", "registry"):
-        sources["registry"] = _registry(site, changed)
-    add("causes", lambda publish: publish(_causes(site)), 30.0)
+        sources["registry"] = _create_registry_source(site, changed)
+    add("causes", lambda publish: publish(_diagnose_cluster(site)), 30.0)
     return {name: sources[name] for name in only or sources}
 
 
-def _containers(site: Site, changed: Changed) -> Source[Any]:
+def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
     from runbook.remote.hosts import Hosts
 
     hosts = Hosts.of(site, "docker")
@@ -67,7 +67,8 @@ def _containers(site: Site, changed: Changed) -> Source[Any]:
     )
 
 
-def _registry(site: Site, changed: Changed) -> Source[Any]:
+def _create_registry_source(site: Site, changed: Changed) -> Source[Any]:
+    """Return a source, not yet started, that reads the registry's repositories every two minutes."""
     from runbook.services.registry import Registry
 
     def read(publish: Callable[[Any], None]) -> None:
@@ -77,5 +78,5 @@ def _registry(site: Site, changed: Changed) -> Source[Any]:
     return Source("registry", read, 120.0, changed)
 
 
-def _causes(site: Site) -> Diagnosis:
+def _diagnose_cluster(site: Site) -> Diagnosis:
     return ClusterStatus.ask(site, explain=True, compare=False).diagnosis or Diagnosis()

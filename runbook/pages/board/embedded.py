@@ -39,11 +39,11 @@ class EmbeddedPanel:
         self._wake, self._closed = threading.Event(), threading.Event()
         self._source = sources_of(site, lambda _: self._wake.set(), only=[SOURCES[name]])[SOURCES[name]]
         self._status = ipywidgets.HTML()
-        content, self._fill = _content(site, name, self._labels)
+        content, self._fill = _create_content(site, name, self._labels)
         styles = ipywidgets.HTML(style() + style("runbook.pages.board", "board.css"))
         self.widget = ipywidgets.VBox([styles, self._status, content, ipywidgets.HTML(quiet(_REMARK))])
         self.widget.add_class("rc-page").add_class("bd-embedded")
-        threading.Thread(target=self._work, name=f"panel {name}", daemon=True).start()
+        threading.Thread(target=self._paint_until_closed, name=f"panel {name}", daemon=True).start()
         self._source.start()
 
     def stop(self) -> None:
@@ -52,7 +52,8 @@ class EmbeddedPanel:
         self._wake.set()
         self._source.close()
 
-    def _work(self) -> None:
+    def _paint_until_closed(self) -> None:
+        """Show the source's new data, its age and its error in the widgets, until `stop`."""
         painted = None
         while not self._closed.is_set():
             reading = self._source.reading
@@ -65,7 +66,7 @@ class EmbeddedPanel:
             self._wake.clear()
 
 
-def _content(site: Site, name: PanelName, labels: Labels) -> tuple[ipywidgets.Widget, Callable[[Any], None]]:
+def _create_content(site: Site, name: PanelName, labels: Labels) -> tuple[ipywidgets.Widget, Callable[[Any], None]]:
     """Return the widget of a panel, and the function that shows the data of its source in it."""
     if name in ("masters", "marathons"):
         html, draw = ipywidgets.HTML(), markup.masters if name == "masters" else markup.marathons

@@ -29,11 +29,11 @@ def node_states(site: Site, readings: ClusterReadings) -> Mapping[tuple[str, Rol
 
     A role is `unknown` until its source has data, and while its source fails.
     """
-    states = {**dict(_coordination(readings)), **dict(_workloads(site, readings))}
+    states = {**dict(_list_member_and_master_states(readings)), **dict(_list_workload_states(site, readings))}
     return {(host.name, role): states.get((host.name, role), UNKNOWN) for host in site.hosts for role in host.roles}
 
 
-def _coordination(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
+def _list_member_and_master_states(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
     """Yield the states of the members of the ensemble, and of the masters."""
     for member in readings.zookeeper.current or ():
         yield (member.host, "zookeeper"), failure_state(member.error) if member.error else member.mode
@@ -41,7 +41,7 @@ def _coordination(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role],
         yield (host, "mesos_master"), master_state(view)
 
 
-def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
+def _list_workload_states(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
     """Yield the states of slaves, Marathon, Docker and the registry."""
     if mesos := readings.mesos.current:
         names = {**site.names, **mesos.names}

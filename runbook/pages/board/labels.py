@@ -1,4 +1,4 @@
-"""The texts of the board, in English and in Chinese, the language of the document.
+"""The texts of the board, in English and in Chinese, the language of the 2016 guide.
 
 Messages of the services, reasons and the descriptions of actions are part of records, and stay English.
 """

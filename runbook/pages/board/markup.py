@@ -38,31 +38,32 @@ def put(widget: ipywidgets.HTML, content: str) -> None:
 def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float, labels: Labels) -> Markup:
     """Return a line with each source: whether it answers, and how old its data is. `now`: seconds since 1970."""
     return Markup('<div class="bd-sources" role="status">{}</div>').format(
-        Markup("").join(_source(name, reading, now, labels) for name, reading in readings)
+        Markup("").join(_render_source(name, reading, now, labels) for name, reading in readings)
     )
 
 
-def _source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Markup:
+def _render_source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Markup:
+    """Return HTML for one source: its status mark, its name, and the age of its data."""
     age = reading.age(now)
     if reading.error is not None:
         mark = MARKS["failed"]
-        note = labels("no_data") if age is None else labels("last_data", _age(age))
+        note = labels("no_data") if age is None else labels("last_data", _format_age(age))
     elif age is None:
         mark, note = UNFINISHED, labels("reading")
     else:
-        mark, note = MARKS["ok"], _age(age)
+        mark, note = MARKS["ok"], _format_age(age)
     tooltip = reading.error.message if reading.error else name
     return Markup('<span class="bd-source" title="{}">{} <span class="rc-quiet">{}</span></span>').format(
         tooltip, badge("", name, mark), note
     )
 
 
-def _age(seconds: float) -> str:
+def _format_age(seconds: float) -> str:
     """Return a rounded age, so that the line does not change every second."""
-    return f"{5 * (seconds // 5 + 1):.0f} s" if seconds < 60 else _minutes(seconds)
+    return f"{5 * (seconds // 5 + 1):.0f} s" if seconds < 60 else _format_minutes(seconds)
 
 
-def _minutes(seconds: float) -> str:
+def _format_minutes(seconds: float) -> str:
     if seconds < 60:
         return "< 1 min"
     return duration(60 * (seconds // 60)).removesuffix(" 0 s")
@@ -75,7 +76,7 @@ def problems(readings: Iterable[Reading[Any]]) -> Markup:
 
 
 def causes(diagnosis: Diagnosis, labels: Labels) -> Markup:
-    """Return the first roots of what is wrong, as `runbook status` finds them; nothing if all is well."""
+    """Return HTML with the first root causes, as `runbook status` finds them; empty if the cluster is healthy."""
     roots = diagnosis.findings("").items[: min(len(diagnosis.roots), _CAUSES)]
     if not roots:
         return Markup("")
@@ -92,12 +93,12 @@ def title(text: str) -> ipywidgets.HTML:
     return ipywidgets.HTML(heading(text))
 
 
-def _number(value: int | None) -> str:
+def _format_number(value: int | None) -> str:
     return "–" if value is None else f"{value:,}"
 
 
 def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
-    """Return the members of the ensemble."""
+    """Return an HTML table of the ensemble's members."""
     rows = [
         (member.host, badge(failure_state(member.error)), *[""] * 5)
         if member.error
@@ -105,7 +106,7 @@ def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
             member.host,
             badge(member.mode),
             f"0x{member.zxid:x}",
-            *map(_number, (member.outstanding, member.watches, member.connections, member.znodes)),
+            *map(_format_number, (member.outstanding, member.watches, member.connections, member.znodes)),
         )
         for member in ensemble
     ]
@@ -114,21 +115,21 @@ def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
 
 
 def masters(state: MastersState, labels: Labels) -> Markup:
-    """Return the masters, and the replicas of their log."""
+    """Return an HTML table of the masters, and the number of log replicas."""
     rows = []
     for host, view in state.views.items():
         if isinstance(view, MasterView):
-            uptime = _minutes(view.uptime.total_seconds()) if view.uptime else ""
+            uptime = _format_minutes(view.uptime.total_seconds()) if view.uptime else ""
             rows.append((host, badge(master_state(view)), view.leader or "–", view.version, uptime))
         else:
             rows.append((host, badge(master_state(view)), "", "", ""))
-    quorum = labels("quorum", _number(state.replicas), len(state.views), state.quorum)
+    quorum = labels("quorum", _format_number(state.replicas), len(state.views), state.quorum)
     head = [labels(name) for name in ("host", "state", "leader", "version", "uptime")]
     return heading(labels("masters")) + table(head, rows) + quiet(quorum)
 
 
 def marathons(state: MarathonState, labels: Labels) -> Markup:
-    """Return the instances of Marathon."""
+    """Return an HTML table of Marathon's instances."""
     rows = [
         (view.name, badge(instance_state(view)), "", "")
         if view.problem
@@ -140,7 +141,7 @@ def marathons(state: MarathonState, labels: Labels) -> Markup:
 
 
 def queue(waiting: Sequence[WaitingApp], labels: Labels) -> Markup:
-    """Return the apps whose tasks wait to be launched, with the reason."""
+    """Return an HTML table of the apps whose tasks wait to be launched, with the reason."""
     if not waiting:
         return heading(labels("queue")) + quiet(labels("no_queue"))
     rows = [(item.app, f"{item.count:,}", item.reason) for item in waiting]

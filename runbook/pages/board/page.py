@@ -74,55 +74,67 @@ class BoardPage:
         self._sources = connect(site, self._on_source)
         self._samples: deque[ProgressSample] = deque(maxlen=5000)
         self._heading = ipywidgets.HTML(heading(labels("title", site.name), site, mode, record, labels.texts))
-        self._create()
-        self.widget = self._arrange()
+        self._create_widgets()
+        self.widget = self._arrange_widgets()
         session.on_change, session.on_finish = self._show_session, self._on_finish
         self._show_session()
-        self._paint({*self._sources})
-        self._painter = threading.Thread(target=self._work, name="board painter", daemon=True)
+        self._paint_sources({*self._sources})
+        self._painter = threading.Thread(target=self._paint_until_closed, name="board painter", daemon=True)
         self._painter.start()
         for source in self._sources.values():
             source.start()
 
     # widgets
 
-    def _create(self) -> None:
+    def _create_widgets(self) -> None:
+        """Create the HTML widgets, tables, app view and charts as attributes."""
         labels = self._labels
         names = ("ages", "errors", "topology", "members", "masters", "marathons", "deployments", "queue", "silent")
         self._html = {name: ipywidgets.HTML() for name in (*names, "causes")}
-        self.app = AppPage(self._site, labels, self._lock, lambda: self._data("mesos"), self._read_output, self._start)
-        self.apps = self._table("apps", rows.app_columns, self.app.open, sort=0)
-        self.deployments = self._table("deployments", rows.deployment_columns, self._enable, searchable=False)
-        self.slaves = self._table("slaves", rows.slave_columns, sort=0)
-        self.tasks = self._table("tasks", rows.task_columns, sort=0)
-        self.containers = self._table("containers", rows.container_columns, sort=0)
-        self.repositories = self._table("registry", rows.repository_columns, sort=0)
-        self.events = self._table("events", rows.event_columns)
+        self.app = AppPage(
+            self._site,
+            labels,
+            self._lock,
+            lambda: self._get_source_data("mesos"),
+            self._read_output,
+            self._start_action,
+        )
+        self.apps = self._create_table("apps", rows.app_columns, self.app.open, sort=0)
+        self.deployments = self._create_table(
+            "deployments", rows.deployment_columns, self._update_buttons, searchable=False
+        )
+        self.slaves = self._create_table("slaves", rows.slave_columns, sort=0)
+        self.tasks = self._create_table("tasks", rows.task_columns, sort=0)
+        self.containers = self._create_table("containers", rows.container_columns, sort=0)
+        self.repositories = self._create_table("registry", rows.repository_columns, sort=0)
+        self.events = self._create_table("events", rows.event_columns)
         self._roll_back = button(labels("roll_back"), self._on_roll_back, labels("roll_back"))
         self._charts = ChartsView(self._site, labels, self._lock)
 
-    def _table(
+    def _create_table(
         self,
         name: str,
         columns: Callable[[Labels], Any],
         selected: Callable[[str], None] | None = None,
         **options: Any,
     ) -> DataTable:
+        """Return a table widget with translated labels. `selected` is called with the key of a selected row."""
         return DataTable(self._labels(name), columns(self._labels), self._labels, self._lock, selected, **options)
 
-    def _arrange(self) -> ipywidgets.VBox:
+    def _arrange_widgets(self) -> ipywidgets.VBox:
+        """Create the tabs and their contents as attributes, and return the whole page as one widget."""
         labels, html = self._labels, self._html
-        halves = ipywidgets.HBox([_part(html["members"], html["marathons"]), _part(html["masters"])])
+        halves = ipywidgets.HBox([_stack_widgets(html["members"], html["marathons"]), _stack_widgets(html["masters"])])
         self._deployed = ipywidgets.VBox([self.deployments, row(self._roll_back)])
         deployments = (markup.title(labels("deployments")), html["deployments"], self._deployed, html["queue"])
         self._parts = {
-            "overview": _part(html["topology"], halves.add_class("bd-halves")),
-            "apps": _part(self.apps, self.app.widget, *deployments, self._charts.apps),
-            "slaves": _part(self.slaves, self._charts.slaves),
-            "tasks": _part(self.tasks),
-            "containers": _part(html["silent"], self.containers),
-            "registry": _part(self.repositories),
-            "events": _part(self.events),
+            "overview": _stack_widgets(html["topology"], halves.add_class("bd-halves")),
+            "apps": _stack_widgets(self.apps, self.app.widget, *deployments, self._charts.apps),
+            "slaves": _stack_widgets(self.slaves, self._charts.slaves),
+            "tasks": _stack_widgets(self.tasks),
+            "containers": _stack_widgets(html["silent"], self.containers),
+            "registry": _stack_widgets(self.repositories),
+            "events": _stack_widgets(self.events),
         }
         self._tabs = ipywidgets.ToggleButtons(options=[(labels(name), name) for name in TABS]).add_class("bd-tabs")
         self._tabs.observe(lambda _: self._on_tab(), "value")
@@ -169,7 +181,7 @@ class BoardPage:
         self._painter.join(seconds)
         return not self._painter.is_alive() and all(source.join(seconds) for source in self._sources.values())
 
-    def _data(self, name: str) -> Any:
+    def _get_source_data(self, name: str) -> Any:
         """Return the last data of a source, or None."""
         source = self._sources.get(name)
         return source.reading.data if source else None
@@ -188,17 +200,18 @@ class BoardPage:
             if name in self._sources:
                 self._sources[name].refresh()
 
-    def _work(self) -> None:
+    def _paint_until_closed(self) -> None:
+        """Repaint the changed sources whenever woken, and at least every `TICK` seconds, until `stop`."""
         while not self._closed.is_set():
             self._wake.wait(TICK)
             self._wake.clear()
             names = set()
             while self._changed:
                 names.add(self._changed.pop())
-            self._paint(names)
+            self._paint_sources(names)
             self._closed.wait(PAUSE)
 
-    def _paint(self, names: set[str]) -> None:
+    def _paint_sources(self, names: set[str]) -> None:
         """Show the data of the named sources, and the age of every source's data."""
         readings: Mapping[str, Reading[Any]] = {name: source.reading for name, source in self._sources.items()}
         for name in names:
@@ -206,18 +219,19 @@ class BoardPage:
                 self._paint_source(name, data)
         ages = ((self._labels(name), reading) for name, reading in readings.items())
         with self._lock:
-            self._put("ages", markup.sources(ages, time.time(), self._labels))
-            self._put("errors", markup.problems(readings.values()))
+            self._show_html("ages", markup.sources(ages, time.time(), self._labels))
+            self._show_html("errors", markup.problems(readings.values()))
             if names & _OF_NODES:
                 own = ClusterReadings(**{name: readings[name] for name in _OF_NODES & readings.keys()})
-                self._put("topology", topology(self._site, node_states(self._site, own)))
+                self._show_html("topology", topology(self._site, node_states(self._site, own)))
 
     def _paint_source(self, name: str, data: Any) -> None:
+        """Show the data of one source in its widgets."""
         match name:
             case "zookeeper":
-                self._put("members", markup.members(data, self._labels))
+                self._show_html("members", markup.members(data, self._labels))
             case "masters":
-                self._put("masters", markup.masters(data, self._labels))
+                self._show_html("masters", markup.masters(data, self._labels))
             case "mesos":
                 self.slaves.fill(rows.slave_rows(data, {**self._site.names, **data.names}))
                 self.tasks.fill(rows.task_rows(data, {**self._site.names, **data.names}))
@@ -225,30 +239,33 @@ class BoardPage:
             case "marathon":
                 self._paint_marathon(data)
             case "causes":
-                self._put("causes", markup.causes(data, self._labels))
+                self._show_html("causes", markup.causes(data, self._labels))
             case "events":
                 self.events.fill(rows.event_rows(data))
             case "containers":
                 self.containers.fill(rows.container_rows(data))
-                self._put("silent", quiet(self._labels("hosts_missing", ", ".join(data.errors))) if data.errors else "")
+                self._show_html(
+                    "silent", quiet(self._labels("hosts_missing", ", ".join(data.errors))) if data.errors else ""
+                )
             case "registry":
                 self.repositories.fill(rows.repository_rows(data))
 
     def _paint_marathon(self, data: MarathonState) -> None:
+        """Show Marathon's apps, deployments, instances and queue. Add a progress sample for each deploying app."""
         now = time.time()
         apps = map(MarathonApp.of, data.apps)
         self._samples.extend((now, app.id, app.running, app.instances) for app in apps if app.deployments)
         self.apps.fill(rows.app_rows(data))
         self.deployments.fill(rows.deployment_rows(data))
         with self._lock:
-            self._put("marathons", markup.marathons(data, self._labels))
-            self._put("queue", markup.queue(data.queue, self._labels))
+            self._show_html("marathons", markup.marathons(data, self._labels))
+            self._show_html("queue", markup.queue(data.queue, self._labels))
             none = "" if data.deployments else quiet(self._labels("no_deployments"))
-            self._put("deployments", none)
+            self._show_html("deployments", none)
             set_visible(bool(data.deployments), self._deployed)
-            self._enable()
+            self._update_buttons()
 
-    def _put(self, name: str, content: str) -> None:
+    def _show_html(self, name: str, content: str) -> None:
         with self._lock:
             markup.put(self._html[name], content)
 
@@ -256,9 +273,9 @@ class BoardPage:
 
     def _on_roll_back(self) -> None:
         if self.deployments.selected is not None:
-            self._start(RollBack(self._site, self.deployments.selected))
+            self._start_action(RollBack(self._site, self.deployments.selected))
 
-    def _start(self, step: ApiStep[Any, Any]) -> None:
+    def _start_action(self, step: ApiStep[Any, Any]) -> None:
         self._panel.keep(None)
         self._session.start(step)
 
@@ -272,16 +289,16 @@ class BoardPage:
     def _show_session(self) -> None:
         with self._lock:
             self._panel.show()
-            self._enable()
+            self._update_buttons()
 
-    def _enable(self, selected: str = "") -> None:
-        """Allow the actions that are possible."""
+    def _update_buttons(self, selected: str = "") -> None:
+        """Enable the buttons of the actions that are possible now, and disable the others."""
         with self._lock:
             free = not (self._session.busy or self._session.closed)
-            running = {item["id"] for item in getattr(self._data("marathon"), "deployments", ())}
+            running = {item["id"] for item in getattr(self._get_source_data("marathon"), "deployments", ())}
             self._roll_back.disabled = not free or self.deployments.selected not in running
             self.app.enable(free)
 
 
-def _part(*widgets: ipywidgets.Widget) -> ipywidgets.VBox:
+def _stack_widgets(*widgets: ipywidgets.Widget) -> ipywidgets.VBox:
     return ipywidgets.VBox(list(widgets)).add_class("bd-part")

@@ -54,6 +54,7 @@ def zookeeper_members(site: Site) -> Sequence[MemberState]:
     port = site.zookeeper.client_port
 
     def ask(host: HostParameters) -> MemberState:
+        """Return a member's state from its answers to `srvr` and `mntr`, or with the error of `srvr`."""
         try:
             stats = parse_srvr(four_letter_word(host.address, port, "srvr"))
         except RunbookError as error:
@@ -100,11 +101,14 @@ def marathon_state(
     from runbook.services.marathon.daemon.checks import views_of
 
     apps, queue = marathon.apps_with_tasks(), marathon.queue()
-    waiting = list(_waiting(marathon, queue, mesos())) if queue else []
+    waiting = list(_explain_queue(marathon, queue, mesos())) if queue else []
     return MarathonState(views_of(site, marathon) if site else marathon.views(), apps, marathon.deployments(), waiting)
 
 
-def _waiting(marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: MesosState | None) -> Iterator[WaitingApp]:
+def _explain_queue(
+    marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: MesosState | None
+) -> Iterator[WaitingApp]:
+    """Yield each app of the launch queue, with the reason for its wait if one is determined."""
     slaves = ClusterCapacity(mesos.cluster.slaves).seen_by(marathon) if mesos else None
     for position, item in enumerate(queue):
         name, count, delay = item["app"]["id"], item["count"], item["delay"]["timeLeftSeconds"]
@@ -173,13 +177,14 @@ def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -
     progress = Throttle(1.0)
     for name in list(records)[:REPOSITORIES]:
         with suppress(ServiceError):  # deleted meanwhile, or damaged: its details stay unknown
-            records[name] = _repository(registry, name)
+            records[name] = _read_repository(registry, name)
         if progress():
             publish(tuple(records.values()))
     publish(tuple(records.values()))
 
 
-def _repository(registry: Registry, name: str) -> RepositoryRecord:
+def _read_repository(registry: Registry, name: str) -> RepositoryRecord:
+    """Read a repository's images, and return its tag count, its size in bytes, and its newest image's time."""
     tags = registry.tags(name, missing_ok=True)
     digests = {digest for digest in registry.map(lambda tag: registry.find_digest(name, tag), tags) if digest}
     manifests = registry.map(lambda digest: registry.cached_manifest(name, digest), digests)

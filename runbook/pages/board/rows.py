@@ -32,7 +32,7 @@ def moment(seconds: float) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S}"
 
 
-def _count(number: float) -> str:
+def _format_count(number: float) -> str:
     return f"{number:,}"
 
 
@@ -40,6 +40,7 @@ def _count(number: float) -> str:
 
 
 def slave_columns(labels: Labels) -> Sequence[Column]:
+    """Return the columns for `slave_rows`."""
     return (
         Column(labels("host"), 14),
         Column(labels("state"), 11, "state"),
@@ -47,7 +48,7 @@ def slave_columns(labels: Labels) -> Sequence[Column]:
         Column(labels("mem"), 19, "share"),
         Column(labels("disk"), 19, "share"),
         Column(labels("ports_used"), 14, "share"),
-        Column(labels("count"), 7, "number", _count),
+        Column(labels("count"), 7, "number", _format_count),
         Column(labels("registered"), 18, "text", moment),
     )
 
@@ -55,25 +56,26 @@ def slave_columns(labels: Labels) -> Sequence[Column]:
 def slave_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
     """Return a row for each slave. `names` maps addresses to the names of hosts."""
     tasks = Counter(task.slave_id for task in mesos.cluster.tasks)
-    return [_slave_row(mesos, slave, names, tasks[slave.id]) for slave in mesos.cluster.slaves]
+    return [_build_slave_row(mesos, slave, names, tasks[slave.id]) for slave in mesos.cluster.slaves]
 
 
-def _slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], tasks: int) -> Row:
+def _build_slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], tasks: int) -> Row:
+    """Return a slave's row: its state, its used resources, its number of tasks, and when it registered."""
     total, used = slave.resources, slave.used_resources
     return (
         slave.id,
         host_name(slave, names),
         mesos.state_of(slave),
-        _share(used.cpus, total.cpus, number),
-        _share(used.mem, total.mem, megabytes),
-        _share(used.disk, total.disk, megabytes),
-        _share(len(used.ports), len(total.ports), _count),
+        _build_share(used.cpus, total.cpus, number),
+        _build_share(used.mem, total.mem, megabytes),
+        _build_share(used.disk, total.disk, megabytes),
+        _build_share(len(used.ports), len(total.ports), _format_count),
         tasks,
         slave.reregistered_time or slave.registered_time,
     )
 
 
-def _share(used: float, total: float, show: Callable[[float], str]) -> Share:
+def _build_share(used: float, total: float, show: Callable[[float], str]) -> Share:
     return Share(used / total if total else 0.0, f"{show(used)} / {show(total)}")
 
 
@@ -81,6 +83,7 @@ def _share(used: float, total: float, show: Callable[[float], str]) -> Share:
 
 
 def task_columns(labels: Labels) -> Sequence[Column]:
+    """Return the columns for `task_rows`."""
     return (
         Column(labels("app"), 18),
         Column(labels("task"), 26, "mono"),
@@ -104,7 +107,7 @@ def task_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
             task.name,
             task.id,
             hosts.get(task.slave_id, task.slave_id),
-            _ports(task.resources.ports),
+            _format_ports(task.resources.ports),
             task.state.removeprefix("TASK_").lower(),
             task.started,
             failures.get(task.name),
@@ -113,7 +116,7 @@ def task_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
     ]
 
 
-def _ports(ports: PortRanges) -> str:
+def _format_ports(ports: PortRanges) -> str:
     """Return `8401, 8410-8412` for `[8401-8401,8410-8412]`."""
     return ", ".join(str(begin) if begin == end else f"{begin}-{end}" for begin, end in ports.spans)
 
@@ -122,12 +125,13 @@ def _ports(ports: PortRanges) -> str:
 
 
 def app_columns(labels: Labels) -> Sequence[Column]:
+    """Return the columns for `app_rows`."""
     return (
         Column(labels("app"), 22),
         Column(labels("state"), 12, "state"),
-        Column(labels("instances"), 10, "number", _count),
-        Column(labels("running"), 10, "number", _count),
-        Column(labels("healthy"), 10, "number", _count),
+        Column(labels("instances"), 10, "number", _format_count),
+        Column(labels("running"), 10, "number", _format_count),
+        Column(labels("healthy"), 10, "number", _format_count),
         Column(labels("each"), 18),
         Column(labels("last_failure"), 28),
     )
@@ -145,7 +149,7 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
             app.running,
             app.healthy if app.health_checks else None,
             f"{app.resources.cpus:g} CPU, {megabytes(app.resources.mem)}",
-            _failure(app.raw.get("lastTaskFailure")),
+            _describe_failure(app.raw.get("lastTaskFailure")),
         )
         for app in map(MarathonApp.of, marathon.apps)
     ]
@@ -157,10 +161,10 @@ def app_state(app: AnyApp, waiting: bool = False) -> str:
     return "waiting" if waiting and state == "running" else state
 
 
-def _failure(failure: Mapping[str, Any] | None) -> str:
+def _describe_failure(failure: Mapping[str, Any] | None) -> str:
     if not failure:
         return ""
-    when = _iso(failure.get("timestamp"))
+    when = _shorten_iso_time(failure.get("timestamp"))
     state = str(failure.get("state", "")).removeprefix("TASK_").lower()
     return f"{when} {state}: {mask(failure.get('message') or '–')}"
 
@@ -177,16 +181,17 @@ def instance_columns(labels: Labels) -> Sequence[Column]:
 def instance_rows(tasks: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Sequence[Row]:
     """Return a row for each task of one app, with its health."""
     return [
-        (task.id, task.id, task_place(task, names), task.state, _iso(task.started_at))
+        (task.id, task.id, task_place(task, names), task.state, _shorten_iso_time(task.started_at))
         for task in map(MarathonTask.of, tasks)
     ]
 
 
-def _iso(time: str | None) -> str:
+def _shorten_iso_time(time: str | None) -> str:
     return (time or "")[:19].replace("T", " ")
 
 
 def deployment_columns(labels: Labels) -> Sequence[Column]:
+    """Return the columns for `deployment_rows`."""
     return (
         Column(labels("app"), 26),
         Column(labels("step"), 8),
@@ -204,7 +209,7 @@ def deployment_rows(marathon: MarathonState) -> Sequence[Row]:
             ", ".join(item.get("affectedApps", ())),
             f"{item.get('currentStep', 0)} / {item.get('totalSteps', 0)}",
             ", ".join(dict.fromkeys(action.get("action", "") for action in item.get("currentActions", ()))),
-            _iso(item.get("version")),
+            _shorten_iso_time(item.get("version")),
             item["id"],
         )
         for item in marathon.deployments
@@ -215,6 +220,7 @@ def deployment_rows(marathon: MarathonState) -> Sequence[Row]:
 
 
 def container_columns(labels: Labels) -> Sequence[Column]:
+    """Return the columns for `container_rows`."""
     return (
         Column(labels("host"), 12),
         Column(labels("app"), 14),
@@ -244,7 +250,7 @@ def container_rows(containers: Containers) -> Sequence[Row]:
 def repository_columns(labels: Labels) -> Sequence[Column]:
     return (
         Column(labels("repository"), 40),
-        Column(labels("tags"), 10, "number", _count),
+        Column(labels("tags"), 10, "number", _format_count),
         Column(labels("size"), 14, "number", size),
         Column(labels("newest"), 24, "text", moment),
     )

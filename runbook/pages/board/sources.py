@@ -67,7 +67,7 @@ class Source(Generic[Data]):
         self._read, self._changed = read, changed
         self._interrupt, self._release = interrupt, release
         self._wake, self._closed = threading.Event(), threading.Event()
-        self._thread = threading.Thread(target=self._work, name=f"board {name}", daemon=True)
+        self._thread = threading.Thread(target=self._poll_until_closed, name=f"board {name}", daemon=True)
 
     def start(self) -> None:
         """Begin to read."""
@@ -89,30 +89,31 @@ class Source(Generic[Data]):
             self._thread.join(seconds)
         return not self._thread.is_alive()
 
-    def _publish(self, data: Data) -> None:
-        """Replace the data. Raises Superseded if the source is closed, which ends the reading."""
+    def _publish_data(self, data: Data) -> None:
+        """Replace `reading`, and call `changed`. Raises Superseded if the source is closed, to end the reading."""
         if self._closed.is_set():
             raise Superseded
         self.reading = Reading(data, time.time())
         self._changed(self)
 
-    def _fail(self, error: RunbookError) -> None:
+    def _publish_error(self, error: RunbookError) -> None:
         if not self._closed.is_set():
             self.reading = replace(self.reading, error=error)
             self._changed(self)
 
-    def _work(self) -> None:
+    def _poll_until_closed(self) -> None:
+        """Read and publish until `close`, then release the connections. Double the pause after each error."""
         pause = self.interval
         while not self._closed.is_set():
             self._wake.clear()
             pause = min(2 * pause, max(self.interval, LONGEST_PAUSE))  # unless the reading succeeds
             try:
-                self._read(self._publish)
+                self._read(self._publish_data)
                 pause = self.interval
             except Superseded:
                 break
             except Exception as error:  # noqa: BLE001 (shown on the page; the thread must continue)
-                self._fail(explained(error))
+                self._publish_error(explained(error))
             self._closed.wait(SHORTEST_PAUSE)
             self._wake.wait(pause - SHORTEST_PAUSE)
         with suppress(RunbookError):

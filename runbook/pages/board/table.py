@@ -83,42 +83,42 @@ class DataTable(anywidget.AnyWidget):
         self.selected: str | None = None
         """The key of the selected row."""
         self.on_msg(lambda *message: self.handle(message[1]))
-        self._arrange()
+        self._filter_and_sort()
 
     def fill(self, rows: Sequence[Row]) -> None:
         """Replace the rows. The page, the search, the order and the selection stay."""
         with self._lock:
             self._all, self._texts = rows, None
-            self._arrange()
+            self._filter_and_sort()
 
     def select(self, key: str | None) -> None:
         """Select a row without calling `selected`."""
         with self._lock:
             self.selected = key
-            self._show()
+            self._show_page()
 
     def handle(self, request: dict[str, Any]) -> None:
         """Handle a request of the browser: `query`, `start`, `sort` (the position of a column) or `selected`."""
         with self._lock:
             if "query" in request:
                 self._words, self._start = str(request["query"]).lower().split(), 0
-                self._arrange()
+                self._filter_and_sort()
             if "sort" in request:
                 column = int(request["sort"])
                 self._descending = column == self._sort and not self._descending
                 self._sort, self._start = column, 0
-                self._arrange()
+                self._filter_and_sort()
             if "start" in request:
                 self._start = int(request["start"])
-                self._show()
+                self._show_page()
             if "selected" not in request or self._on_selected is None:
                 return
             self.selected = str(request["selected"])
-            self._show()
+            self._show_page()
         self._on_selected(self.selected)
 
-    def _arrange(self) -> None:
-        """Search and sort, then show the page."""
+    def _filter_and_sort(self) -> None:
+        """Store the rows that match the search, sorted, in `_matching`, and show the current page."""
         rows = self._all
         if self._words:
             if self._texts is None:
@@ -131,14 +131,15 @@ class DataTable(anywidget.AnyWidget):
             known.sort(key=lambda row: row[place], reverse=self._descending)
             rows = [*known, *(row for row in rows if row[place] is None)]
         self._matching = rows
-        self._show()
+        self._show_page()
 
-    def _show(self) -> None:
+    def _show_page(self) -> None:
+        """Send the current page of matching rows to the browser. Move `_start` into range first."""
         last = max(0, len(self._matching) - 1) // ROWS * ROWS
         self._start = min(max(0, self._start), last)
         visible = self._matching[self._start : self._start + ROWS]
         self.view = {
-            "rows": [[str(row[0]), [*map(self._cell, self._columns, row[1:])]] for row in visible],
+            "rows": [[str(row[0]), [*map(self._format_cell, self._columns, row[1:])]] for row in visible],
             "start": self._start,
             "size": ROWS,
             "total": len(self._matching),
@@ -148,7 +149,7 @@ class DataTable(anywidget.AnyWidget):
         }
 
     @staticmethod
-    def _cell(column: Column, value: Any) -> list[Any]:
+    def _format_cell(column: Column, value: Any) -> list[Any]:
         """Return the text of a cell, the name of its tone, and the length of its bar."""
         if value is None or value == "":
             return ["", "", None]

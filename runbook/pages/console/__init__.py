@@ -1,4 +1,4 @@
-"""The registry console: search, inspect, delete and tag images, and collect garbage (document 8.3.3).
+"""The registry console: search, inspect, delete and tag images, and collect garbage (the 2016 guide, 8.3.3).
 
 Begin with `page`.
 

@@ -51,7 +51,7 @@ def repository_heading(content: RepositoryContent | None, reading: bool) -> Mark
 
 def tag_columns() -> Markup:
     """Return the heading of the list of tags."""
-    titles = _columns("tag", "digest", "size", "layers", "created (UTC)", "same image")
+    titles = _format_tag_line("tag", "digest", "size", "layers", "created (UTC)", "same image")
     return Markup('<div class="rc-columns-head" aria-hidden="true">{}</div>').format(titles)
 
 
@@ -59,14 +59,14 @@ def tag_row(content: RepositoryContent, tag: str) -> str:
     """Return the text of a tag in the list of tags."""
     manifest, config = content.manifests.get(tag), content.config(tag)
     if manifest is None:
-        return _columns(tag, "unreadable" if tag in content.errors else "…", "", "", "", "")
+        return _format_tag_line(tag, "unreadable" if tag in content.errors else "…", "", "", "", "")
     layers = "index" if manifest.is_index else str(len(manifest.layers))
     digest = manifest.digest.partition(":")[2][:DIGITS]
-    created = _time(config.created if config else None)
-    return _columns(tag, digest, size(manifest.total), layers, created, first(content.same_image(tag), 3))
+    created = _format_time(config.created if config else None)
+    return _format_tag_line(tag, digest, size(manifest.total), layers, created, first(content.same_image(tag), 3))
 
 
-def _columns(tag: str, digest: str, size: str, layers: str, created: str, same: str) -> str:
+def _format_tag_line(tag: str, digest: str, size: str, layers: str, created: str, same: str) -> str:
     shortened = tag if len(tag) <= 24 else f"{tag[:17]}…{tag[-6:]}"
     line = f"{shortened:24}  {digest:14}  {size:>8}  {layers:>6}  {created:16}  {same}"
     return line.rstrip().replace(" ", _NBSP)
@@ -83,7 +83,7 @@ def image(content: RepositoryContent, tag: str) -> Markup:
     details = [
         ("digest", mono(manifest.digest)),
         ("other tags", first(content.same_image(tag), 20) or "none"),
-        ("created", f"{_time(config.created)} UTC" if config and config.created else "unknown"),
+        ("created", f"{_format_time(config.created)} UTC" if config and config.created else "unknown"),
         ("size", f"{size(manifest.total)} in {plural(len(manifest.layers), 'layer')}" if manifest.layers else ""),
         ("kind", ", ".join(filter(None, (manifest.kind, platform)))),
     ]
@@ -92,11 +92,12 @@ def image(content: RepositoryContent, tag: str) -> Markup:
         members = [(listed.platform or "", mono(listed.digest), size(listed.size)) for listed in manifest.manifests]
         parts = table(("platform", "manifest", "size of the manifest"), members, "Images of the index", numbers=(2,))
     else:
-        parts = _layers(content.layers(tag))
+        parts = _render_layers(content.layers(tag))
     return Markup("<h3>{}</h3><dl>{}</dl>{}").format(mono(tag), rows, parts)
 
 
-def _layers(layers: Sequence[SharedLayer]) -> Markup:
+def _render_layers(layers: Sequence[SharedLayer]) -> Markup:
+    """Return an HTML table of an image's layers: digest, size, other tags that use it, and its command."""
     rows = []
     for position, layer in enumerate(layers, 1):
         digits = layer.digest.partition(":")[2][:DIGITS]
@@ -107,5 +108,5 @@ def _layers(layers: Sequence[SharedLayer]) -> Markup:
     return table(("", "layer", "size", "also in", "created by"), rows, "Layers, the lowest first", numbers=(0, 2))
 
 
-def _time(moment: datetime | None) -> str:
+def _format_time(moment: datetime | None) -> str:
     return "" if moment is None else f"{moment:%Y-%m-%d %H:%M}"

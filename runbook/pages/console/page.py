@@ -67,7 +67,7 @@ class ConsolePage:
         self._heading = ipywidgets.HTML(heading(f"Registry {self._address}", site, mode, record))
         self._create_lists()
         self._create_actions()
-        self.widget = self._arrange()
+        self.widget = self._arrange_widgets()
         set_visible(False, self._form)
         self._show_repository()
         session.on_change, session.on_finish = self.show_session, self._on_finish
@@ -77,10 +77,11 @@ class ConsolePage:
     # widgets
 
     def _create_lists(self) -> None:
+        """Create the search field, the lists of repositories and tags, and the image's details as attributes."""
         self._search = ipywidgets.Text(
             description="Search", placeholder="name, name:tag or name@sha256:…", continuous_update=True
         ).add_class("rc-search")
-        self._search.observe(lambda change: self._find(change["new"], DEBOUNCE), "value")
+        self._search.observe(lambda change: self._schedule_search(change["new"], DEBOUNCE), "value")
         self._reload = button("Read again", self._read_catalog, "read the catalog again")
         self._state, self._error = ipywidgets.HTML(), ipywidgets.HTML()
         self._results: PagedList[SearchResult] = PagedList(
@@ -94,6 +95,7 @@ class ConsolePage:
         self._columns = ipywidgets.HTML(markup.tag_columns())
 
     def _create_actions(self) -> None:
+        """Create the action buttons and the form for a new tag as attributes."""
         self._delete = button("Delete…", self._on_delete, "show what would be deleted, and ask")
         self._retag = button("Tag…", self._open_form, "give this image another tag, here or in another repository")
         self._collect = button("Collect garbage…", self._on_collect, "show what no image needs any more, and ask")
@@ -107,7 +109,8 @@ class ConsolePage:
             [self._target_repository, self._target_tag, self._form_error, row(submit, cancel)]
         ).add_class("rc-panel")
 
-    def _arrange(self) -> ipywidgets.VBox:
+    def _arrange_widgets(self) -> ipywidgets.VBox:
+        """Return the whole page as one widget. Store the row of action buttons in `_actions`."""
         self._actions = row(self._delete, self._retag)
         left = ipywidgets.VBox([self._results.select, self._results.pager]).add_class("rc-left")
         tags = [self._repository_heading, self._columns, self._tags.select, self._tags.pager]
@@ -153,13 +156,14 @@ class ConsolePage:
     def _on_catalog_change(self) -> None:
         with self._lock:
             self._error.value = error_message(self._index.state.error)
-        self._find(self._search.value)
+        self._schedule_search(self._search.value)
 
-    def _find(self, text: str, delay: float = 0.0) -> None:
+    def _schedule_search(self, text: str, delay: float = 0.0) -> None:
         """Search in the background, after `delay` seconds without another search."""
         self._search_worker.submit(partial(self._search_for, text, delay))
 
     def _search_for(self, text: str, delay: float, token: CancelToken) -> None:
+        """Wait `delay` seconds, search repositories or tags, and show the results. Raises Superseded if cancelled."""
         token.sleep(delay)
         query = SearchQuery.parse(text, self._address)
         names = self._index.state.search(query)
@@ -181,6 +185,7 @@ class ConsolePage:
         self._show_results(query, results, summary)
 
     def _show_results(self, query: SearchQuery, results: Sequence[SearchResult], summary: str) -> None:
+        """Fill the result list and the status line, keep the selection, and store `query`."""
         with self._lock:
             selected = None
             if self._content is not None:
@@ -208,19 +213,20 @@ class ConsolePage:
             set_visible(False, self._form)
             self._tags.fill(())
             self._show_repository()
-        self._repository_worker.submit(partial(self._read, content))
+        self._repository_worker.submit(partial(self._read_repository, content))
 
     def _read_visible_tags(self) -> None:
+        """Start reading the images of the visible tags in the background, if a repository is selected."""
         with self._lock:
             content = self._content
             if content is None:
                 return
             self._reading = True
             self._show_repository()
-        self._repository_worker.submit(partial(self._read, content))
+        self._repository_worker.submit(partial(self._read_repository, content))
 
-    def _read(self, content: RepositoryContent, token: CancelToken) -> None:
-        """Read a repository, beginning with the visible tags."""
+    def _read_repository(self, content: RepositoryContent, token: CancelToken) -> None:
+        """Read a repository into `content`, beginning with the visible tags, and show it or the error."""
         reader = RepositoryReader(self._registry, content, token, partial(self._on_content_change, content))
         try:
             if not content.listed:
@@ -271,9 +277,10 @@ class ConsolePage:
     def _on_delete(self) -> None:
         with self._lock:
             if self._content is not None and self._tag is not None:
-                self._start(DeleteImage(self._content.name, self._tag))
+                self._start_action(DeleteImage(self._content.name, self._tag))
 
     def _on_retag(self) -> None:
+        """Start the action that tags the selected image as the form says, or show why the form is invalid."""
         with self._lock:
             if self._content is None or self._tag is None:
                 return
@@ -283,14 +290,14 @@ class ConsolePage:
             except RunbookError as error:
                 self._form_error.value = error_message(error)
                 return
-            self._start(TagImage(self._content.name, self._tag, repository, tag))
+            self._start_action(TagImage(self._content.name, self._tag, repository, tag))
 
     def _on_collect(self) -> None:
         from runbook.services.registry.garbage import CollectGarbage  # imports SSH, which would delay the page
 
-        self._start(CollectGarbage(self._untagged.value))
+        self._start_action(CollectGarbage(self._untagged.value))
 
-    def _start(self, step: ApiStep[Any, Any]) -> None:
+    def _start_action(self, step: ApiStep[Any, Any]) -> None:
         with self._lock:
             set_visible(False, self._form)
         self._panel.keep(None)
@@ -306,7 +313,7 @@ class ConsolePage:
                 self._index.forget_tags(repository)
                 if isinstance(run.step, TagImage) and run.error is None:
                     self._index.add(repository)
-                self._find(self._search.value)
+                self._schedule_search(self._search.value)
                 if content is not None and content.name == repository:
                     self._open_repository(repository, tag)
         self.show_session()

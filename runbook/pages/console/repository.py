@@ -87,14 +87,14 @@ class RepositoryReader:
         self._show_progress = Throttle(0.3)
 
     def read_tags(self) -> None:
-        """Read the names of the tags. Raises the errors of the registry."""
+        """Read the names of the tags into the content. Raises the errors of the registry."""
         tags = newest_first(self._registry.tags(self._content.name, missing_ok=True))
         self._token.check()
         self._content.tags, self._content.listed = tags, True
         self._changed()
 
     def read_images(self, tags: Sequence[str]) -> None:
-        """Read the manifests and configurations of some tags."""
+        """Read the manifests and configurations of some tags, or their errors, into the content."""
         content = self._content
         for tag in tags:
             self._read_manifest(tag)
@@ -115,6 +115,7 @@ class RepositoryReader:
         self._changed()
 
     def _read_manifest(self, tag: str) -> None:
+        """Read a tag's manifest into the content's `manifests`, or its error into `errors`, unless already read."""
         content = self._content
         if tag in content.manifests or tag in content.errors:
             return

@@ -113,7 +113,7 @@ class CatalogIndex:
         self.forget_tags()
         self._added.clear()
         first_time = self.state.read_at is None
-        self._replace(replace(self.state, reading=True, error=None))
+        self._publish_state(replace(self.state, reading=True, error=None))
         names: set[str] = set()
         try:
             for page in self.registry.growing_pages():
@@ -122,19 +122,19 @@ class CatalogIndex:
                 if len(names) > NAMES:
                     break
                 if first_time:
-                    self._replace(CatalogState(tuple(sorted(names)), reading=True))
+                    self._publish_state(CatalogState(tuple(sorted(names)), reading=True))
         except RunbookError as error:
-            self._replace(replace(self.state, reading=False, error=error))
+            self._publish_state(replace(self.state, reading=False, error=error))
             return
         names |= self._added  # perhaps behind the page that was being read
         kept = tuple(sorted(names)[:NAMES])
-        self._replace(CatalogState(kept, read_at=datetime.now(UTC), truncated=len(names) > NAMES))
+        self._publish_state(CatalogState(kept, read_at=datetime.now(UTC), truncated=len(names) > NAMES))
 
     def add(self, repository: str) -> None:
         """Add a repository that was created after the catalog was read."""
         self._added.add(repository)
         if repository not in self.state.names:
-            self._replace(replace(self.state, names=tuple(sorted((*self.state.names, repository)))))
+            self._publish_state(replace(self.state, names=tuple(sorted((*self.state.names, repository)))))
 
     def forget_tags(self, repository: str | None = None) -> None:
         """Discard the cached tags of one repository (default: all repositories). The next tag search rereads them."""
@@ -164,13 +164,14 @@ class CatalogIndex:
             if show_progress():
                 progress(list(results), start)
             batch = repositories[start : start + BATCH]
-            for repository, tags in zip(batch, self.registry.map(self._tags_of, batch), strict=True):
+            for repository, tags in zip(batch, self.registry.map(self._read_tags, batch), strict=True):
                 results += (SearchResult(repository, tag) for tag in tags if (query.tag or "") in tag.lower())
             if len(results) > RESULTS:
                 break
         return results[:RESULTS]
 
-    def _tags_of(self, repository: str) -> tuple[str, ...]:
+    def _read_tags(self, repository: str) -> tuple[str, ...]:
+        """Return a repository's tags from the cache, or read them and cache them if there is room."""
         if (known := self._tags.get(repository)) is not None:
             return known
         tags = newest_first(self.registry.tags(repository, missing_ok=True))
@@ -180,7 +181,7 @@ class CatalogIndex:
                 self._tag_count += len(tags)
         return tags
 
-    def _replace(self, state: CatalogState) -> None:
+    def _publish_state(self, state: CatalogState) -> None:
         self.state = state
         self.changed()
 

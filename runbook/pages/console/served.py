@@ -10,7 +10,7 @@ from runbook.services.registry import Registry
 from runbook.site import Site
 
 
-def _ping(site: Site) -> None:
+def _ping_registry(site: Site) -> None:
     """Raise the error of the registry if it does not answer."""
     with Registry.of(site) as registry:
         registry.ping()
@@ -20,5 +20,5 @@ CONSOLE = ServedPage(
     Path("notebooks/operations/registry_console.ipynb"),
     "Registry console of {site.name} ({site.registry_address})",
     RegistryConsole,
-    _ping,
+    _ping_registry,
 )

@@ -260,7 +260,7 @@ def test_a_long_tmpdir_leaves_room_for_the_sockets_of_kernels(tmp_path: Path, mo
     directory = tmp_path / ("a-job-of-a-batch-system-" * 4)
     directory.mkdir()
     monkeypatch.setenv("TMPDIR", str(directory))
-    settings = server._settings(Path("notebook.ipynb"), None, "127.0.0.1", 8866, "token")
+    settings = server._build_settings(Path("notebook.ipynb"), None, "127.0.0.1", 8866, "token")
     root = settings["Voila"]["connection_dir_root"]
     assert len(f"{root}/voila_{'x' * 8}/kernel-{'x' * 36}-ipc-99") <= 107
 
