@@ -36,6 +36,7 @@ def released_argument(old: str, new: str) -> Callable[[Function], Function]:
     import inspect
 
     def decorate(function: Any) -> Any:
+        """Return a wrapper that accepts `old` with a warning. For a class, replace its `__init__` in place."""
         if isinstance(function, type):
             function.__init__ = decorate(function.__init__)  # type: ignore[misc]
             return function

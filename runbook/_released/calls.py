@@ -10,8 +10,10 @@ from typing import Any
 from runbook._released import warn
 
 
-def _accept(owner: Any, name: str, former: Callable[..., Any], is_former: Callable[..., bool], successor: str) -> None:
-    """Let a function or method pass the calls that `is_former` recognises to `former`."""
+def _accept_former_call(
+    owner: Any, name: str, former: Callable[..., Any], is_former: Callable[..., bool], successor: str
+) -> None:
+    """Replace `owner.name` by a wrapper that warns and calls `former` for the calls that `is_former` recognises."""
     function = getattr(owner, name)
 
     @wraps(function)
@@ -39,18 +41,20 @@ class _CacheWithStore:
 
 
 def extend_cache(module: Any) -> None:
-    """`KeptFacts(kept, owner)`."""
+    """Patch the module to accept the old call `KeptFacts(kept, owner)`."""
 
     def former(self: Any, kept: dict[Any, Any], owner: Any) -> None:
         store = module.FactStore()
         store._hosts[None] = kept
         module.KeptFacts.__init__(self, _CacheWithStore(owner, store), None, is_fresh=False)
 
-    _accept(module.KeptFacts, "__init__", former, lambda _, kwargs: "is_fresh" not in kwargs, "FactCache.of")
+    _accept_former_call(
+        module.KeptFacts, "__init__", former, lambda _, kwargs: "is_fresh" not in kwargs, "FactCache.of"
+    )
 
 
 def extend_guarding(module: Any) -> None:
-    """`CallGuards.guarded(host, step, state)`."""
+    """Patch the module to accept the old call `CallGuards.guarded(host, step, state)`."""
 
     def former(self: Any, host: Any, step: Any, state: str) -> Any:
         from runbook.remote.engine.probing import host_of
@@ -60,11 +64,11 @@ def extend_guarding(module: Any) -> None:
     def is_former(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         return "state" in kwargs or isinstance(args[-1], str)
 
-    _accept(module.CallGuards, "guarded", former, is_former, "guarded(host, step, facts)")
+    _accept_former_call(module.CallGuards, "guarded", former, is_former, "guarded(host, step, facts)")
 
 
 def extend_execution(module: Any) -> None:
-    """`NotebookState.stopped(cell, index, reason)`."""
+    """Patch the module to accept the old call `NotebookState.stopped(cell, index, reason)`."""
 
     def former(self: Any, cell: Any, index: int, reason: str) -> None:
         first, _, _ = cell.source.strip().partition("\n")
@@ -73,11 +77,11 @@ def extend_execution(module: Any) -> None:
     def is_former(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         return len(args) + len(kwargs) == 4
 
-    _accept(module.NotebookState, "stopped", former, is_former, "stopped(cell, reason)")
+    _accept_former_call(module.NotebookState, "stopped", former, is_former, "stopped(cell, reason)")
 
 
 def extend_channel(module: Any) -> None:
-    """`ProgressServer(journal, view, screen)`."""
+    """Patch the module to accept the old call `ProgressServer(journal, view, screen)`."""
 
     def former(self: Any, journal: Any, view: Any, screen: Any) -> None:
         module.ProgressServer.__init__(self, journal, view, screen.cleared if screen else nullcontext)
@@ -85,14 +89,16 @@ def extend_channel(module: Any) -> None:
     def is_former(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         return "screen" in kwargs or (len(args) == 4 and not callable(args[3]))
 
-    _accept(module.ProgressServer, "__init__", former, is_former, "the argument cleared")
+    _accept_former_call(module.ProgressServer, "__init__", former, is_former, "the argument cleared")
 
 
 def extend_progress(module: Any) -> None:
-    """`shown(journal, console, describe, beside)`, where `describe` returns one line or None."""
+    """Patch the module to accept `shown(journal, console, describe, beside)`; `describe` returns a line or None."""
 
     @contextmanager
     def former(journal: Any, console: Any, describe: Any, beside: Collection[str] = ()) -> Iterator[Any]:
+        """Yield a progress server that shows the line that `describe` returns for each entry."""
+
         def lines(entry: Any) -> Iterator[Any]:
             if entry["event"] != module.channel.PAUSED and (line := describe(entry)):
                 yield line
@@ -109,4 +115,4 @@ def extend_progress(module: Any) -> None:
     def is_former(args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         return "describe" in kwargs or len(args) > 2
 
-    _accept(module, "shown", former, is_former, "shown(verbose=…)")
+    _accept_former_call(module, "shown", former, is_former, "shown(verbose=…)")

@@ -64,7 +64,7 @@ class _FormerModuleLoader:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
-        _attach(module)
+        _attach_old_names(module)
 
     def get_code(self, name: str) -> CodeType:
         """Return the code for `python -m`: none of these modules was a program."""
@@ -85,10 +85,11 @@ class _AttachingLoader:
         module.__loader__ = self._spec.loader = self._loader
         vars(module).pop("__getattr__", None)  # a reload keeps the namespace
         self._loader.exec_module(module)
-        _attach(module)
+        _attach_old_names(module)
 
 
-def _attach(module: ModuleType) -> None:
+def _attach_old_names(module: ModuleType) -> None:
+    """Add a module's old names, calls, argument names and class members to it, as the tables list them."""
     if module.__name__ in _WITH_OLD_NAMES:
         vars(module)["__getattr__"] = OldNames(module)
     if module.__name__ in EXTENSIONS:
@@ -109,6 +110,7 @@ class _Member:
         self._successor, _, self._adapter = target.partition(" by ")
 
     def __get__(self, instance: object, owner: type) -> Any:
+        """Return the member's adapter or successor. Warn if it is read from an instance."""
         if instance is None:
             return resolve(self._adapter) if self._adapter else getattr(owner, self._successor, self)
         warn(self._old, self._successor)

@@ -29,15 +29,19 @@ class OldNames:
         self._own = vars(module).get("__getattr__")
 
     def __call__(self, name: str) -> Any:
+        """Return an old attribute of the module.
+
+        Raises AttributeError, or ImportError for an import of a removed one.
+        """
         if self._own is not None:
             with suppress(AttributeError):
                 return self._own(name)
         caller = sys._getframe(1)
         # Tools take `__all__` for the module's interface, so only the statement gets the old names.
-        if name == "__all__" and _instruction(caller) in _STAR_IMPORT:
-            return _public_names(self._path)
+        if name == "__all__" and _get_instruction(caller) in _STAR_IMPORT:
+            return _list_public_names(self._path)
         if message := refusal(self._path, name):
-            if _instruction(caller) == "IMPORT_FROM":  # which would replace the message of an AttributeError
+            if _get_instruction(caller) == "IMPORT_FROM":  # which would replace the message of an AttributeError
                 raise ImportError(message, name=self._path)
             raise AttributeError(message)
         return old_attribute(self._path, name)
@@ -63,7 +67,7 @@ def old_attribute(module: str, name: str) -> Any:
     if name in NAMES.get(module, {}):
         return replaced(module, name)
     if _may_have_moved(module, name):
-        for heir in map(import_module, _heirs(module)):
+        for heir in map(import_module, _list_successor_modules(module)):
             if hasattr(heir, name):
                 return getattr(heir, name)
     raise AttributeError(f"module {module!r} has no attribute {name!r}")
@@ -85,7 +89,7 @@ def resolve(name: str) -> Any:
     return pkgutil.resolve_name(name)
 
 
-def _heirs(module: str) -> Sequence[str]:
+def _list_successor_modules(module: str) -> Sequence[str]:
     """Return the modules that have taken over names from `module`."""
     if module in NOW_PACKAGES:
         return (MODULES[module],)
@@ -93,21 +97,21 @@ def _heirs(module: str) -> Sequence[str]:
 
 
 def _may_have_moved(module: str, name: str) -> bool:
-    if name.startswith("__") or not _heirs(module):
+    if name.startswith("__") or not _list_successor_modules(module):
         return False
     # `from package import module` asks for the attribute before it imports the module.
     is_package = "__path__" in vars(sys.modules[module])
     return not is_package or importlib.util.find_spec(f"{module}.{name}") is None
 
 
-def _public_names(module: str) -> list[str]:
+def _list_public_names(module: str) -> list[str]:
     names = [*vars(import_module(module)), *NAMES.get(module, ())]
-    for heir in _heirs(module):
-        names += (name for name in _public_names(heir) if _may_have_moved(module, name))
+    for heir in _list_successor_modules(module):
+        names += (name for name in _list_public_names(heir) if _may_have_moved(module, name))
     return [name for name in dict.fromkeys(names) if not name.startswith("_")]
 
 
-def _instruction(frame: FrameType) -> str:
+def _get_instruction(frame: FrameType) -> str:
     """Return the name of the instruction that a frame is executing."""
     import dis
 

@@ -40,12 +40,12 @@ class ReleasedAppDifference(AppDifference):
     wanted = property(lambda self: self.desired)
 
 
-def _released(found: Iterable[AppDifference]) -> list[AppDifference]:
+def _convert_differences(found: Iterable[AppDifference]) -> list[AppDifference]:
     return [ReleasedAppDifference(item.field, item.current, item.desired) for item in found]
 
 
 def differences(wanted: App, present: App) -> list[AppDifference]:
-    return _released(apps.differences(wanted, present))
+    return _convert_differences(apps.differences(wanted, present))
 
 
 @dataclass(frozen=True)
@@ -79,11 +79,11 @@ class ReleasedMarathon(Marathon):
         return super().of(site, timeouts=timeouts or TIMEOUTS)
 
     def versions(self, name: str) -> list[str]:
-        return self._list(self._send("GET", f"/v2/apps{_quoted(name)}/versions"), "versions")
+        return self._list(self._send("GET", f"/v2/apps{_quote_app_id(name)}/versions"), "versions")
 
     def compare(self, wanted: App, *, keep_instances: bool = False) -> tuple[App | None, list[AppDifference]]:
         current, found = super().compare(wanted, keep_instances=keep_instances)
-        return current, _released(found)
+        return current, _convert_differences(found)
 
     def put(self, wanted: App, *, force: bool = False, keep_instances: bool = False) -> ReleasedChange:
         _, found = self.compare(wanted, keep_instances=keep_instances)
@@ -96,7 +96,7 @@ class ReleasedMarathon(Marathon):
 
     def restart(self, name: str, *, force: bool = False) -> ReleasedChange:
         return ReleasedChange.of(
-            self._change(name, self._send("POST", f"/v2/apps{_quoted(name)}/restart", force=force))
+            self._change(name, self._send("POST", f"/v2/apps{_quote_app_id(name)}/restart", force=force))
         )
 
     def delete(self, name: str, *, force: bool = False) -> ReleasedChange:
@@ -112,7 +112,7 @@ class ReleasedMarathon(Marathon):
         return None
 
     def reset_delay(self, name: str) -> None:
-        self._send("DELETE", f"/v2/queue{_quoted(name)}/delay")
+        self._send("DELETE", f"/v2/queue{_quote_app_id(name)}/delay")
 
     @contextmanager
     def events(self, *kinds: str) -> Iterator[Iterator[ReleasedEvent]]:  # type: ignore[override]
@@ -125,7 +125,7 @@ class ReleasedMarathon(Marathon):
             yield (event for event in events if not kinds or event.kind in (*kinds, "event_stream_attached"))
 
 
-def _quoted(name: str) -> str:
+def _quote_app_id(name: str) -> str:
     return quote(app_id(name))
 
 
@@ -167,7 +167,8 @@ def follow(
     """Yield the progress of a deployment whenever it changes, until it has ended. Raises DeploymentFailed."""
     began, last = time.monotonic(), None
 
-    def released(progress: Progress) -> ReleasedProgress:
+    def convert_progress(progress: Progress) -> ReleasedProgress:
+        """Return the progress in its released class, with the app's last failure read from Marathon."""
         failure = None
         with suppress(ServiceError):  # the failure is an addition to the progress
             task = (marathon.find(change.app_id) or {}).get("lastTaskFailure")
@@ -182,13 +183,14 @@ def follow(
             if progress.done or progress.problem:
                 break
             if last != (last := replace(progress, delay=0.0)):
-                yield released(progress)
+                yield convert_progress(progress)
         time.sleep(interval)
     remaining = max(0.0, deadline - (time.monotonic() - began))
-    yield released(deployments.follow(marathon, change, deadline=remaining, interval=interval, slaves=slaves))
+    yield convert_progress(deployments.follow(marathon, change, deadline=remaining, interval=interval, slaves=slaves))
 
 
 def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
+    """Return today's table of apps with the first release's further columns."""
     apps = list(apps)
     rows = (
         {
@@ -204,6 +206,7 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
 
 
 def tasks_table(tasks: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
+    """Return today's table of tasks with the first release's further columns."""
     tasks = list(tasks)
     rows = (
         {
@@ -218,6 +221,7 @@ def tasks_table(tasks: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
 
 
 def deployments_table(deployments: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
+    """Return a row for each deployment: its apps, its current step and action, and its start."""
     rows = (
         {
             "deployment": item["id"],
@@ -233,6 +237,7 @@ def deployments_table(deployments: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
 
 
 def instances_table(views: Iterable[InstanceView]) -> pd.DataFrame:
+    """Return a row for each Marathon instance: whether it answers and leads, and the leader that it names."""
     rows = (
         vars(view)
         | {"instance": view.name, "answers": view.problem is None, "names": view.leader}

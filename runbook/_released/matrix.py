@@ -38,21 +38,22 @@ _STYLE = (
 def matrix_html(heading: str, head: Sequence[str], rows: Iterable[tuple[str, Sequence[Cell | None]]]) -> str:
     """Return a table of cells with a heading, or only the heading if there is no row. Differences open at a click."""
     names = "".join(f"<th>{html.escape(name)}</th>" for name in head)
-    lines = [f"<tr><th>{html.escape(name)}</th>{_row(cells)}</tr>" for name, cells in rows]
+    lines = [f"<tr><th>{html.escape(name)}</th>{_render_row(cells)}</tr>" for name, cells in rows]
     table = f"<table><thead><tr>{names}</tr></thead><tbody>{''.join(lines)}</tbody></table>" if lines else ""
     return f'<div class="runbook-result {LITERAL}">{_STYLE}<p><b>{html.escape(heading)}</b></p>{table}</div>'
 
 
-def _row(cells: Sequence[Cell | None]) -> str:
+def _render_row(cells: Sequence[Cell | None]) -> str:
     """Return the cells of a row. A summary that all hosts share gets one wide cell, in which a diff is readable."""
     results = [cell for cell in cells if isinstance(cell, StepResult) and cell.summary]
     contents = {(result.step, result.status, result.summary, result.diff) for result in results}
     if len(results) == len(cells) and len(contents) == 1:
-        return _td(results[0], hosts=len(cells))
-    return "".join(map(_td, cells))
+        return _render_cell(results[0], hosts=len(cells))
+    return "".join(map(_render_cell, cells))
 
 
-def _td(result: Cell | None, hosts: int = 1) -> str:
+def _render_cell(result: Cell | None, hosts: int = 1) -> str:
+    """Return a `td` element with a step's status, summary and folded diff. It spans `hosts` columns."""
     if result is None:
         return "<td></td>"
     if isinstance(result, Mark):
@@ -68,12 +69,12 @@ def _td(result: Cell | None, hosts: int = 1) -> str:
     if result.diff:
         cell = (
             f"<details><summary>{cell}</summary>"
-            f'<pre style="text-align:left;margin:.3em 0">{_coloured(result.diff)}</pre></details>'
+            f'<pre style="text-align:left;margin:.3em 0">{_render_diff(result.diff)}</pre></details>'
         )
     return f'<td{span} style="background:{mark.tone.tint}">{cell}</td>'
 
 
-def _coloured(diff: str) -> str:
+def _render_diff(diff: str) -> str:
     """Return a diff as HTML. Backgrounds mark its lines, because they are readable on light and dark pages."""
     tints = {"+": Tone.GOOD.tint, "-": Tone.BAD.tint, "@": Tone.QUIET.tint}
     lines = []

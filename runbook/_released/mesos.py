@@ -151,7 +151,10 @@ def works(findings: Iterable[ReleasedFinding]) -> bool:
 
 
 def masters_table(views: Mapping[str, MasterView | RunbookError], election: Election) -> pd.DataFrame:
+    """Return a row for each master, with its answer or its error, and its part in the election."""
+
     def row(view: MasterView | RunbookError) -> dict[str, Any]:
+        """Return the cells of one master."""
         if isinstance(view, RunbookError):
             return {"answers": False, "problem": view.message}
         record = next((item for item in election.masters if view.address in (item.address, item.name)), None)
@@ -201,6 +204,7 @@ class ReleasedRanges(PortRanges):
 class ReleasedMachine(Machine):
     @staticmethod
     def probe(work_dir: str) -> str:
+        """Return a script that prints the CPU count, the memory in kB, and the blocks of the disk of `work_dir`."""
         return (
             f"d={work_dir}\n"
             'while [ ! -d "$d" ]; do d=$(dirname "$d"); done\n'
@@ -253,10 +257,12 @@ def foreign_listeners(listening: str, ports: PortRanges, used: PortRanges) -> Re
 
 
 def tasks_table(state: State, *, slave_id: str | None = None) -> pd.DataFrame:
+    """Return today's table of tasks with the first release's further columns; with `slave_id`, only that slave's."""
     hosts = {slave["id"]: slave["hostname"] for slave in state["slaves"]}
     orphans = {task["id"] for task in state.get("orphan_tasks", ())}
 
     def row(task: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the further cells of one task."""
         reports = task.get("statuses") or [{}]
         running = (report.get("timestamp") for report in reports if report.get("state") == "TASK_RUNNING")
         return {
@@ -284,6 +290,7 @@ def tasks_table(state: State, *, slave_id: str | None = None) -> pd.DataFrame:
 
 
 def slaves_table(state: State) -> pd.DataFrame:
+    """Return today's table of slaves with the columns `address` and `ports_used` added."""
     slaves = tables.slaves_table(state)
     by_id = {slave["id"]: slave for slave in state["slaves"]}
     rows = (
@@ -294,6 +301,7 @@ def slaves_table(state: State) -> pd.DataFrame:
 
 
 def frameworks_table(state: State) -> pd.DataFrame:
+    """Return today's table of frameworks with the first release's further columns."""
     frameworks = tables.frameworks_table(state)
     by_id = {item["id"]: item for item in (*state.get("completed_frameworks", ()), *state["frameworks"])}
     rows = (
@@ -317,6 +325,7 @@ def metrics_table(metrics: Mapping[str, float], *, everything: bool = False) -> 
 
 
 def cluster_findings(state: State) -> Iterator[ReleasedFinding]:
+    """Yield a finding for each inactive slave, and one for the tasks that run without their framework."""
     for slave in state["slaves"]:
         if not slave["active"]:
             what = f"the slave {slave['hostname']} ({slave['id']}) does not answer"
@@ -339,6 +348,7 @@ def fit_table(
     """Return for each slave whether one task fits, and what it lacks."""
 
     def lacks(slave: Mapping[Any, Any]) -> Iterator[str]:
+        """Yield each reason why the task does not fit on a slave."""
         free, offered = PortRanges.of_mesos(slave["ports_free"]), PortRanges.of_mesos(slave["ports"])
         if not slave["active"]:
             yield "it is not active"
@@ -370,6 +380,7 @@ KNOWN = OF_MESOS
 
 
 def diagnose(lines: Iterable[str], failures: Iterable[KnownFailure] = KNOWN) -> list[ReleasedDiagnosis]:
+    """Return the known failures that enough log lines match, each with its count and its first and last line."""
     failures = tuple(failures)
     matches: dict[KnownFailure, list[str]] = {}
     for line in lines:

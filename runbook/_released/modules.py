@@ -66,7 +66,8 @@ _SUBMODULES = {
 """The modules that have moved with their package."""
 
 
-def _moved() -> dict[str, str]:
+def _map_moved_modules() -> dict[str, str]:
+    """Return the present path of each module in `_PACKAGES` and `_SUBMODULES`, by its old path."""
     paths = {}
     for package, modules in _PACKAGES.items():
         parent = package.rpartition(".")[0]
@@ -79,7 +80,7 @@ def _moved() -> dict[str, str]:
     return paths
 
 
-MODULES = _moved() | {
+MODULES = _map_moved_modules() | {
     "runbook.export.literals": "runbook.secrets.literals",
     "runbook.export.secret_words": "runbook.secrets.words",
     "runbook.export.reading.literals": "runbook.secrets.literals",
@@ -98,7 +99,7 @@ NOW_PACKAGES = _PACKAGES.keys() & MODULES.keys()
 """The old modules whose path is that of a package now."""
 
 
-def _below(package: str, modules: str) -> tuple[str, ...]:
+def _qualify_modules(package: str, modules: str) -> tuple[str, ...]:
     return tuple(f"{package}.{module}" for module in modules.split())
 
 
@@ -106,21 +107,21 @@ _MARATHON, _MESOS = "runbook.services.marathon", "runbook.services.mesos"
 _DAEMON, _ZOOKEEPER = "runbook.services.common.daemon", "runbook.services.zookeeper"
 
 SPLIT = {
-    "runbook.rollout.progress": _below("runbook.rollout.progress", "channel lines log"),
-    f"{_DAEMON}.flags": _below(_DAEMON, "costs drift"),
-    f"{_DAEMON}.writing": _below(_DAEMON, "desired refusals"),
-    f"{_ZOOKEEPER}.config": _below(_ZOOKEEPER, "running"),
-    f"{_ZOOKEEPER}.settings": _below(_ZOOKEEPER, "writing"),
+    "runbook.rollout.progress": _qualify_modules("runbook.rollout.progress", "channel lines log"),
+    f"{_DAEMON}.flags": _qualify_modules(_DAEMON, "costs drift"),
+    f"{_DAEMON}.writing": _qualify_modules(_DAEMON, "desired refusals"),
+    f"{_ZOOKEEPER}.config": _qualify_modules(_ZOOKEEPER, "running"),
+    f"{_ZOOKEEPER}.settings": _qualify_modules(_ZOOKEEPER, "writing"),
     "runbook.operations.operation": ("runbook.operations.completeness",),
-    "runbook.chapter": _below("runbook.running", "sections opening record ending"),
+    "runbook.chapter": _qualify_modules("runbook.running", "sections opening record ending"),
     "runbook.remote.engine.step": ("runbook.remote.engine.probing",),
-    f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks daemon.restore_guard"),
-    f"{_MESOS}.chapter": _below(_MESOS, "master.chapter slave.chapter"),
-    f"{_MESOS}.checks": _below(_MESOS, "master.checks slave.checks"),
-    f"{_MESOS}.guards": _below(_MESOS, "master.guards slave.guards"),
-    f"{_MESOS}.steps": _below(_MESOS, "master.steps slave.steps"),
-    f"{_MESOS}.slave.forecast": _below(_MESOS, "slave.effect slave.registration"),
-    f"{_MESOS}.slave.reset": _below(_MESOS, "steps"),
-    f"{_MESOS}.slave.rolling": _below(_MESOS, "slave.steps slave.checks slave.offers"),
+    f"{_MARATHON}.daemon.checks": _qualify_modules(_MARATHON, "apps.checks daemon.restore_guard"),
+    f"{_MESOS}.chapter": _qualify_modules(_MESOS, "master.chapter slave.chapter"),
+    f"{_MESOS}.checks": _qualify_modules(_MESOS, "master.checks slave.checks"),
+    f"{_MESOS}.guards": _qualify_modules(_MESOS, "master.guards slave.guards"),
+    f"{_MESOS}.steps": _qualify_modules(_MESOS, "master.steps slave.steps"),
+    f"{_MESOS}.slave.forecast": _qualify_modules(_MESOS, "slave.effect slave.registration"),
+    f"{_MESOS}.slave.reset": _qualify_modules(_MESOS, "steps"),
+    f"{_MESOS}.slave.rolling": _qualify_modules(_MESOS, "slave.steps slave.checks slave.offers"),
 }
 """The modules that have taken names from an old one. It still has them all, whether its file remains or not."""

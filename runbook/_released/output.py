@@ -75,7 +75,7 @@ def _is_among(row: Mapping[str, str], others: Sequence[Mapping[str, Any]]) -> bo
 
 
 def brief_line_of(entry: Entry, mode: Mode) -> Text | None:
-    """Like `line_of`, only for chapters, changes and problems.
+    """Return the line for a journal entry about a chapter, a change or a problem; None for any other.
 
     The differences that `plan` and `verify` find are left to the end of the command, which groups them by host.
     """
@@ -94,7 +94,7 @@ def brief_line_of(entry: Entry, mode: Mode) -> Text | None:
 
 
 def operation_line_of(entry: Entry, mode: Mode) -> Text | None:
-    """Like `brief_line_of`, without the messages of failures: the end of the command prints each of them once."""
+    """Return an entry's brief line without the message of a failure, which the command prints once at its end."""
     match entry["event"]:
         case "section_finished":
             entry = {**entry, "error": None}

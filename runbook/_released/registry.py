@@ -28,6 +28,7 @@ class ReleasedFacts:
 
 
 def facts(self: Registry) -> ReleasedFacts:
+    """Ask the registry for its API version, and whether it refuses large pages of its catalog."""
     api = self._request("GET", "/v2/").headers.get("docker-distribution-api-version")
     try:
         self._request("GET", "/v2/_catalog", params={"n": PAGE + 1})
@@ -74,19 +75,19 @@ class ReleasedTagged(TaggedImage):
         super().__init__(repository, tag, digest, manifests, configs, problem)
 
 
-def _layers(tagged: TaggedImage) -> dict[str, Descriptor]:
+def _collect_layers(tagged: TaggedImage) -> dict[str, Descriptor]:
     return {layer.digest: layer for image in tagged.manifests for layer in image.layers}
 
 
-def _size(tagged: TaggedImage) -> int | None:
+def _sum_blob_sizes(tagged: TaggedImage) -> int | None:
     sizes = [blob.size for blob in tagged.blobs.values()]
     return sum(filter(None, sizes)) if sizes and None not in sizes else None
 
 
 images = property(lambda self: tuple(item for item in self.manifests if not item.is_index))
-layers = property(_layers)
+layers = property(_collect_layers)
 manifest = property(lambda self: next(iter(self.manifests), None))
-size = property(_size)
+size = property(_sum_blob_sizes)
 
 
 def history_table(image: Manifest, config: ImageConfig) -> pd.DataFrame:

@@ -24,7 +24,7 @@ def read_disk(self: Disk, fetched: Fetched) -> DiskSpace:
     return disks._space(fetched.out.splitlines()[1])
 
 
-def _deletion(rule: FilterRule) -> str:
+def _format_delete_command(rule: FilterRule) -> str:
     return shlex.join(["iptables", "-D", *rule.words[1:]])
 
 
@@ -32,7 +32,7 @@ def _is_about_hosts(rule: FilterRule) -> bool:
     return bool(rule._named(firewall._ADDRESSES)) and not rule._named(firewall._PORTS)
 
 
-deletion = property(_deletion)
+deletion = property(_format_delete_command)
 is_about_hosts = property(_is_about_hosts)
 
 

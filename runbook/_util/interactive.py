@@ -15,7 +15,7 @@ def is_interactive() -> bool:
     Every request to execute a cell states whether its frontend can answer questions (`allow_stdin` in `execute_request`
     of Jupyter's messaging protocol): JupyterLab can; nbclient, and so papermill, cannot.
     """
-    kernel = _kernel()
+    kernel = _get_kernel()
     return kernel is not None and bool(kernel.get_parent("shell").get("content", {}).get("allow_stdin", False))
 
 
@@ -26,10 +26,10 @@ def is_batch() -> bool:
 
 def is_kernel() -> bool:
     """Return whether this process is a Jupyter kernel."""
-    return _kernel() is not None
+    return _get_kernel() is not None
 
 
-def _kernel() -> Any:
+def _get_kernel() -> Any:
     if "IPython" not in sys.modules:  # no Jupyter kernel; importing IPython here would slow down every program
         return None
     from IPython.core.getipython import get_ipython

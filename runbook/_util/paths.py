@@ -108,7 +108,7 @@ def local_path(text: str, base: Path = Path(), *, is_input: bool = False, hint: 
     except RuntimeError:
         user = Path(text).parts[0][1:]
         raise NotLocal(f"no user {user} on this machine", "write the full path instead of ~") from None
-    error = _other_notation(text, hint) or _unexpanded(text, path)
+    error = _detect_other_notation(text, hint) or _detect_variable(text, path)
     if error is None:
         return path
     if not os.path.lexists(path):
@@ -124,8 +124,8 @@ def where_written(path: Path) -> str:
     return f"What was written under this name is on this machine, in {place}: give that path to reach it, or move it"
 
 
-def _other_notation(text: str, hint: str) -> NotLocal | None:
-    """Return the error for the notation of another program. It quotes no login."""
+def _detect_other_notation(text: str, hint: str) -> NotLocal | None:
+    """Return an error if the text is a URL, a remote or Windows path, or mistyped; else None. It quotes no login."""
     if text != text.lstrip():
         return NotLocal("the path begins with a blank", "remove the blank")
     if text.startswith("\N{FULLWIDTH TILDE}"):
@@ -143,8 +143,8 @@ def _other_notation(text: str, hint: str) -> NotLocal | None:
     return None
 
 
-def _unexpanded(text: str, path: Path) -> NotLocal | None:
-    """Return the error for a variable, unless the text spells out the way to something that has this very name."""
+def _detect_variable(text: str, path: Path) -> NotLocal | None:
+    """Return an error if the text has an unexpanded variable, unless it spells out an existing path; else None."""
     if not _VARIABLE.search(text):
         return None
     innermost = next((place for place in (path, *path.parents) if _VARIABLE.search(place.name)), path)
@@ -257,7 +257,7 @@ def decode(content: bytes, *, comments: bool = False) -> str:
     none is guessed. If the format has `comments` that begin with `#`, those may have any encoding that extends ASCII;
     their bytes become U+FFFD. Raises NotText.
     """
-    encoding = _encoding(content)
+    encoding = _detect_encoding(content)
     content = content.removeprefix(codecs.BOM_UTF8)
     try:
         text = content.decode(encoding)
@@ -272,7 +272,7 @@ def decode(content: bytes, *, comments: bool = False) -> str:
     return re.sub(r"\r\n?", "\n", text)
 
 
-def _encoding(content: bytes) -> str:
+def _detect_encoding(content: bytes) -> str:
     """Return the encoding that the first bytes show. UTF-16 without a mark has a zero byte in each ASCII character."""
     if re.match(rb"([^\0]\0){2}", content) and not content.startswith(codecs.BOM_UTF16_LE):
         return "utf-16-le"

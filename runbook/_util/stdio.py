@@ -23,11 +23,11 @@ class _Output(io.TextIOWrapper):
     """Standard output that raises OutputFailed if it cannot be written; click handles a closed pipe."""
 
     def write(self, text: str, /) -> int:
-        with _failures():
+        with _translate_write_errors():
             return super().write(text)
 
     def flush(self) -> None:
-        with _failures():
+        with _translate_write_errors():
             super().flush()
 
     def close(self) -> None:
@@ -40,7 +40,7 @@ class _Output(io.TextIOWrapper):
 
 
 @contextlib.contextmanager
-def _failures() -> Iterator[None]:
+def _translate_write_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:

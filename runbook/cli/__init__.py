@@ -62,7 +62,7 @@ class Refused(click.ClickException):
         self.exit_code = exit_code  # type: ignore[misc]  # click reads it from the instance
 
 
-def _plugins() -> EntryPoints:
+def _find_plugins() -> EntryPoints:
     """Return the commands that other distributions add by an entry point of the group `runbook.commands`."""
     return checkout.with_lab(entry_points(group="runbook.commands"))
 
@@ -98,14 +98,15 @@ class Commands(click.Group):
     """A group that shows a RunbookError without a traceback, and includes commands from plugins (`lab`)."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted({*COMMANDS, *_plugins().names, "lab"})
+        return sorted({*COMMANDS, *_find_plugins().names, "lab"})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """Import and return a command, with `--trace` and an uncut summary added; None if it is unknown."""
         command: click.Command | None = None
         if cmd_name in COMMANDS:
             command = getattr(import_module(f"{__name__}.{COMMANDS[cmd_name]}"), cmd_name)
-        elif cmd_name in _plugins().names:
-            command = _plugins()[cmd_name].load()
+        elif cmd_name in _find_plugins().names:
+            command = _find_plugins()[cmd_name].load()
         elif cmd_name == "lab":
             command = import_module(f"{__name__}.missing_lab").lab
         if command is not None:
@@ -136,6 +137,7 @@ class Commands(click.Group):
             return super().main(*args, **kwargs)
 
     def invoke(self, ctx: click.Context) -> Any:
+        """Run the command. Turn a RunbookError or Ctrl-C into a message with exit status 1, 2 or 130."""
         try:
             return super().invoke(ctx)
         except click.NoSuchOption as error:

@@ -1,4 +1,4 @@
-"""`runbook adopt`."""
+"""`runbook adopt`: read an existing cluster, and write its parameter file."""
 
 from __future__ import annotations
 
@@ -106,10 +106,10 @@ def adopt(
     if ask_password:
         if password is not None:
             raise ParameterError.of(COMMAND_LINE, "--ask-password", "cannot be used with --password", "omit one")
-        ctx.with_resource(_typed_password())
+        ctx.with_resource(_prompt_for_password())
         password = _TYPED
-    password = _resolvable("--password", password)
-    become_password = _resolvable("--become-password", become_password)
+    password = _validate_secret_reference("--password", password)
+    become_password = _validate_secret_reference("--become-password", become_password)
     access = Access(user, port, key, known_hosts, become_password, password=password, ca=ca and ca.absolute())
     addresses = list(hosts)
     if ssh_config is not None:
@@ -117,13 +117,13 @@ def adopt(
         access, addresses = access.configured(ssh_config, hosts, left_out)
     with telling_waits():
         adoption = read(addresses, access, output, NightlyOptions(backups, notify, copy_secrets, _ask_secret))
-    private.create_files({**_missing_schema(output), **adoption.files}, adoption.private_files)
+    private.create_files({**_plan_schema_file(output), **adoption.files}, adoption.private_files)
     command = shlex.join(["runbook", "verify" if adoption.services.can_verify else "status", str(output)])
     if backups and adoption.complete:
         command = f"runbook init . --timers {shlex.quote(str(output))} --install"
         if notify:
             command += " --test-alarm"
-    ending = _ending(adoption, output, command)
+    ending = _build_closing_lines(adoption, output, command)
     if ask_password and adoption.site.ssh.password == _TYPED:
         setting = f"read -rs {_VARIABLE}; export {_VARIABLE}"
         ending.insert(-1, Line(f"The password was not stored. Enter it for the next commands: {setting}", literal=True))
@@ -138,7 +138,7 @@ def adopt(
 
 
 @contextmanager
-def _typed_password() -> Iterator[None]:
+def _prompt_for_password() -> Iterator[None]:
     """Ask for the password, and let `_TYPED` refer to it during the `with` block. Raises ParameterError."""
     if not sys.stdin.isatty():
         hint = f"set a variable or write a file, and name it: --password {_TYPED}"
@@ -147,7 +147,7 @@ def _typed_password() -> Iterator[None]:
         yield
 
 
-def _resolvable(option: str, text: str | None) -> str | None:
+def _validate_secret_reference(option: str, text: str | None) -> str | None:
     """Return the reference of an option with an absolute path. Raises ParameterError if it leads to no secret."""
     from runbook.secrets import SecretReference
 
@@ -161,8 +161,8 @@ def _resolvable(option: str, text: str | None) -> str | None:
     return str(reference)
 
 
-def _missing_schema(output: Path) -> dict[Path, str]:
-    """Return the schema to which the parameter file refers, unless its directory has one."""
+def _plan_schema_file(output: Path) -> dict[Path, str]:
+    """Return the path and text of the editor's schema to write beside `output`; empty if it exists."""
     from runbook.site import editor_schema
 
     path = output.with_name(editor_schema.NAME)
@@ -171,8 +171,8 @@ def _missing_schema(output: Path) -> dict[Path, str]:
     return {path: editor_schema.SOURCE.read_text(encoding="utf-8")}
 
 
-def _ending(adoption: Adoption, output: Path, command: str) -> list[Line]:
-    """Return what was written, and the next command."""
+def _build_closing_lines(adoption: Adoption, output: Path, command: str) -> list[Line]:
+    """Return the last lines to print: which files were written, and the next command."""
     from runbook.workspace import private
 
     lines = [Line(f"The comments in {output} have every service and finding in full.")]

@@ -1,4 +1,4 @@
-"""`runbook approve`."""
+"""`runbook approve`: show and sign the plan of a gate as the second person."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`runbook backup`: the operation of this name, and what needs only the directory."""
+"""`runbook backup`: make, verify and extract backups."""
 
 from __future__ import annotations
 
@@ -68,21 +68,22 @@ def directory_option(released: str) -> Decorator:
 def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
     """Return the options on the command line that are arguments of an operation, as its `-p` would have them."""
 
-    def text(option: str, value: object) -> str:
+    def format_value(option: str, value: object) -> str:
+        """Return an option's value as text, with a path made absolute. Raises UsageError if it is empty."""
         if not str(value).strip(", "):  # an empty variable must not select everything
             raise click.UsageError(f"--{option.replace('_', '-')} is empty")
         if isinstance(value, tuple):
-            items = [text(option, item) for item in value]
+            items = [format_value(option, item) for item in value]
             if any("," in item and os.path.isfile(item) for item in items):
                 return json.dumps(items, ensure_ascii=False)
             return ",".join(items)
         return str(value.absolute() if isinstance(value, Path) else value)
 
-    own = sorted(ctx.params.keys() & _arguments(operation))
-    return {option: text(option, value) for option, value in given_options(ctx, own).items()}
+    own = sorted(ctx.params.keys() & _list_argument_names(operation))
+    return {option: format_value(option, value) for option, value in given_options(ctx, own).items()}
 
 
-def _arguments(operation: str) -> set[str]:
+def _list_argument_names(operation: str) -> set[str]:
     from runbook import chapters
 
     kind = chapters.operation(operation)
@@ -99,14 +100,14 @@ def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options:
     # The validation takes seconds to import the operation. Meanwhile the server imports it for the kernel.
     with server_for({"operation": name, "notebooks": notebooks}) as server:
         texts = texts_of(ctx, name)
-        invocation = Invocation.of(ctx, options.keys() - _arguments(name))
-        with _as_options(ctx):
+        invocation = Invocation.of(ctx, options.keys() - _list_argument_names(name))
+        with _report_as_options(ctx):
             values = parameters_of(invocation, name, site, notebooks, texts)
         ctx.exit(invocation.run(site, operation=name, parameters=values, mode=mode, server=server))
 
 
 @contextmanager
-def _as_options(ctx: click.Context) -> Iterator[None]:
+def _report_as_options(ctx: click.Context) -> Iterator[None]:
     """Report the problems of a notebook's parameters under the names that they have on the command line."""
     from runbook.site.arguments import NOTEBOOK
 

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 
 def state_of(item: Backup) -> str:
+    """Return a backup's state in words: `complete`, or what it lacks and how it relates to a restore."""
     manifest = item.manifest
     states = ["dated in the future"] if manifest.is_future else []
     if manifest.during_restore:
@@ -32,7 +33,7 @@ def state_of(item: Backup) -> str:
     return "; ".join(states) or "complete"
 
 
-def _proofs(item: Backup) -> str:
+def _describe_proofs(item: Backup) -> str:
     """Return the results of the proofs, each with its parts: `proved 2016-05-01: database, znodes`."""
     from runbook.store.proofs import proofs_of
 
@@ -42,29 +43,29 @@ def _proofs(item: Backup) -> str:
     return "; ".join(f"{result}: {', '.join(own)}" for result, own in parts.items())
 
 
-def _proofs_and_gaps(item: Backup) -> str:
+def _describe_proofs_and_gaps(item: Backup) -> str:
     """Return the results of the proofs, and the parts that could have one and have none."""
     from runbook.operations.backup.part import Part
     from runbook.operations.backup.parts import PARTS
     from runbook.store.proofs import proofs_of
 
     provable = {kind.name for kind in PARTS if kind.prove is not Part.prove}
-    texts = [_proofs(item)]
+    texts = [_describe_proofs(item)]
     if unproved := sorted(provable.intersection(item.manifest.parts) - proofs_of(item).keys()):
         texts.append(f"not proved yet: {', '.join(unproved)}")
     return "; ".join(filter(None, texts)) or "none for these parts"
 
 
-def _whole_parts(item: Backup) -> list[str]:
+def _list_whole_parts(item: Backup) -> list[str]:
     return [part for part in item.manifest.parts if item.manifest.health(part).is_whole]
 
 
 def print_parts(item: Backup) -> None:
-    if whole := _whole_parts(item):
+    if whole := _list_whole_parts(item):
         echo(f"  whole: {', '.join(whole)}")
     for part, shortcoming in item.manifest.shortcomings.items():
         echo(f"  {part}: {shortcoming}")
-    if proofs := _proofs(item):
+    if proofs := _describe_proofs(item):
         echo(f"  {proofs}")
 
 
@@ -80,7 +81,7 @@ def data_of(item: Backup) -> dict[str, object]:
         "started": manifest.started.isoformat(),
         "complete": manifest.complete,
         "state": state_of(item),
-        "whole_parts": _whole_parts(item),
+        "whole_parts": _list_whole_parts(item),
         "shortcomings": manifest.shortcomings,
         "bytes": manifest.size,
         "encrypted": bool(manifest.recipients),
@@ -123,10 +124,10 @@ def backup_list(directory: Path, as_json: bool, tables: str | None = None, ident
         (
             item.id,
             state_of(item),
-            ", ".join(_whole_parts(item)),
+            ", ".join(_list_whole_parts(item)),
             size(item.manifest.size),
             "yes" if item.manifest.recipients else "no",
-            _proofs_and_gaps(item),
+            _describe_proofs_and_gaps(item),
         )
         for item in readable
     ]

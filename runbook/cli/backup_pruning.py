@@ -1,4 +1,4 @@
-"""`runbook backup prune`."""
+"""`runbook backup prune`: remove old backups. A *last copy* is an item that all later backups lack or have empty."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _COUNTS = {
 }
 
 
-def _period(text: str) -> str:
+def _validate_period(text: str) -> str:
     from runbook.site.values import PERIOD, PERIOD_HINT
 
     if not re.fullmatch(PERIOD, text, re.ASCII):
@@ -48,7 +48,7 @@ rule_options = combined(
     click.option(
         "--keep-within",
         metavar="PERIOD",
-        type=_period,
+        type=_validate_period,
         help="Keep all backups of this period before the newest one: 2d, 1y6m. `m` stands for months.",
     ),
 )
@@ -136,15 +136,15 @@ def backup_prune(
     if accepted:
         if keep or damaged or last_copies or any(value is not None for value in options.values()):
             raise click.UsageError("--accept-loss removes nothing: prune with a second command")
-        _accept(Store.open(directory), accepted, dry_run=dry_run, as_json=as_json)
+        _accept_losses(Store.open(directory), accepted, dry_run=dry_run, as_json=as_json)
         return
-    rules = _rules(options)
+    rules = _merge_keep_rules(options)
     if keep is None and not policy.rules_of(rules):
         raise click.UsageError("Missing option '--keep', --keep-daily or another rule; or set backups.keep in SITE.")
     if as_json and not (yes or dry_run):
         raise click.UsageError("--json asks no question: add --yes or --dry-run")
     store = Store.open(directory)
-    pruning = _decide(store, rules, keep, damaged=damaged, last_copies=last_copies)
+    pruning = _decide_pruning(store, rules, keep, damaged=damaged, last_copies=last_copies)
     if as_json:
         freed = 0
         if pruning.names and not dry_run:
@@ -152,7 +152,7 @@ def backup_prune(
         asked = {"rules": policy.rules_of(rules), "cut_off": keep and keep.isoformat(), "dry_run": dry_run}
         print_json({**asked, "backups": pruning.data(), "remove": pruning.names, "freed_bytes": freed})
         return
-    _print(pruning, policy.in_words(rules), keep)
+    _print_pruning(pruning, policy.in_words(rules), keep)
     if dry_run:
         echo("nothing was removed, because of --dry-run", err=True)
         return
@@ -166,8 +166,11 @@ def _read_volatile() -> dict[str, Sequence[str]]:
     return {}
 
 
-def _accept(store: Store, targets: Sequence[str], *, dry_run: bool, as_json: bool) -> None:
-    """Accept all of these losses or none, and print them. Raises BackupError."""
+def _accept_losses(store: Store, targets: Sequence[str], *, dry_run: bool, as_json: bool) -> None:
+    """Record all these losses as accepted in the store, or none, and print them.
+
+    Raises BackupError. With `dry_run`, only print them.
+    """
     from runbook.store.acceptance import accept_losses
     from runbook.store.ledger import LossLedger, list_sites
 
@@ -189,7 +192,7 @@ def _accept(store: Store, targets: Sequence[str], *, dry_run: bool, as_json: boo
         echo("nothing was removed; the next `prune` may remove the copies from before an accepted loss", err=True)
 
 
-def _rules(options: Mapping[str, Any]) -> KeepParameters:
+def _merge_keep_rules(options: Mapping[str, Any]) -> KeepParameters:
     """Return the rules of the site, if one is named, with those of the options in their place."""
     from runbook.site.schema import KeepParameters
 
@@ -199,10 +202,13 @@ def _rules(options: Mapping[str, Any]) -> KeepParameters:
     return KeepParameters(**given)
 
 
-def _decide(
+def _decide_pruning(
     store: Store, rules: KeepParameters, keep: datetime | None, *, damaged: bool, last_copies: bool
 ) -> _Pruning:
-    """Raises BackupError if a manifest cannot be read and is not to be removed: its files would count as unused."""
+    """Return which backups to keep, to remove, and to hold back for their last copies. Remove nothing.
+
+    Raises BackupError if a manifest cannot be read and is not to be removed: its files would count as unused.
+    """
     from runbook.store import policy
 
     readable, unreadable = backups_in(store)
@@ -219,7 +225,7 @@ def _decide(
     return _Pruning(readable, retention, reasons, names, held_back)
 
 
-def _print(pruning: _Pruning, rules: str, keep: datetime | None) -> None:
+def _print_pruning(pruning: _Pruning, rules: str, keep: datetime | None) -> None:
     """Print the names to remove on standard output, and all reasons on standard error.
 
     Scripts read the names, so those lines have nothing else.
@@ -260,10 +266,11 @@ def _print_retention(item: Backup, retention: Retention, *, is_removed: bool) ->
 
 
 def _ask_and_remove(store: Store, pruning: _Pruning, *, yes: bool) -> None:
+    """Remove the selected backups, after a question unless `yes`. Last copies need a question of their own."""
     names, held_back = list(pruning.names), pruning.held_back
     if names and not (yes or click.confirm(f"Remove {plural(len(names), 'backup')}?", err=True)):
         return
-    if held_back and not yes and _agrees_to_lose(held_back):
+    if held_back and not yes and _confirm_loss(held_back):
         names += held_back
     elif held_back:
         echo(f"kept {plural(len(held_back), 'backup')} with last copies; to remove those, add --last-copies", err=True)
@@ -273,8 +280,8 @@ def _ask_and_remove(store: Store, pruning: _Pruning, *, yes: bool) -> None:
     echo(f"{size(pruning.remove(store, names))} freed")
 
 
-def _agrees_to_lose(names: Sequence[str]) -> bool:
-    """Ask for a word other than `y`, which a script may send to every question."""
+def _confirm_loss(names: Sequence[str]) -> bool:
+    """Ask whether to remove the last copies, and return whether `lose` was typed. A script may send `y`."""
     question = f"Type `lose` to remove {plural(len(names), 'backup')} with the last copies above, or Enter to keep them"
     click.echo(f"{question}: ", nl=False, err=True)
     return sys.stdin.readline().strip() == "lose"

@@ -1,4 +1,4 @@
-"""`runbook bundle`."""
+"""`runbook bundle`: make, verify and unpack an archive of software for a closed network."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ signers_option = click.option(
 )
 
 
-def _part_size(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
+def _parse_part_size(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
     if text is None:
         return None
     given = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([kmg]i?)b?", text.lower())
@@ -35,28 +35,29 @@ def _part_size(_context: click.Context, _option: click.Parameter, text: str | No
     return count
 
 
-def _note(text: str) -> None:
+def _print_note(text: str) -> None:
     """Print a line above the progress, which replaces `sys.stderr`. With `err=True`, click would write past it."""
     click.echo(text.translate(VISIBLE), file=sys.stderr)
 
 
-def _find(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
+def _find_backup(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
+    """Return the named backup, or the last with software. In that case, print which were passed over."""
     from runbook.store import Identities, Store
 
     store = Store.open(directory, Identities.of(identities))
     chosen = store.find(backup or "last", parts=["software"])
     if backup in (None, "last"):
         for line in store.passed_over(chosen, ["software"]):
-            _note(line)
+            _print_note(line)
     return chosen
 
 
-def _name_lacks(contents: BundleContents) -> None:
+def _warn_of_missing_items(contents: BundleContents) -> None:
     for item, reason in contents.lacks.items():
         echo(f"warning: the bundle lacks {item}: {reason}", err=True)
 
 
-def _data(contents: BundleContents, signature: str) -> dict[str, object]:
+def _build_json_data(contents: BundleContents, signature: str) -> dict[str, object]:
     """Return what `--json` prints of every bundle."""
     return {
         "bundle": contents.id,
@@ -78,7 +79,9 @@ def bundle() -> None:
 @backup_option
 @identity_option
 @click.option("--since", type=ANY_PATH, metavar="OLD", help="Leave out the files of this earlier bundle.")
-@click.option("--part-size", metavar="SIZE", callback=_part_size, help="Write parts of at most this size, such as 4GB.")
+@click.option(
+    "--part-size", metavar="SIZE", callback=_parse_part_size, help="Write parts of at most this size, such as 4GB."
+)
 @click.option("--wheels", type=DIRECTORY, help="Take these wheels, instead of downloading the locked ones.")
 @click.option("--no-wheels", is_flag=True, help="Leave out the runbook itself.")
 @click.option("--no-repository", is_flag=True, help="Leave out yum's metadata, which a rollout does not need.")
@@ -118,18 +121,20 @@ def bundle_make(
         raise click.UsageError("--wheels and --no-wheels exclude each other")
     with signing_with(key), showing_progress():
         contents, parts = make(
-            _find(backups, backup, identities),
+            _find_backup(backups, backup, identities),
             path,
             wheels=wheels or not no_wheels,
             repository=not no_repository,
             since=SoftwareBundle.open(since).contents if since else None,
             part_size=part_size,
-            note=_note,
+            note=_print_note,
         )
-    _name_lacks(contents)
+    _warn_of_missing_items(contents)
     signature = signed_by(SoftwareBundle.open(path).envelope, None)
     if as_json:
-        print_json({**_data(contents, signature), "parts": {str(part): part.stat().st_size for part in parts}})
+        print_json(
+            {**_build_json_data(contents, signature), "parts": {str(part): part.stat().st_size for part in parts}}
+        )
         return
     for part in parts:
         echo(f"{part}  {size(part.stat().st_size)}")
@@ -163,9 +168,9 @@ def bundle_verify(
     signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
     with showing_progress():
         faults = opened.faults(digest for old in earlier for digest in SoftwareBundle.open(old).digests())
-    _name_lacks(opened.contents)
+    _warn_of_missing_items(opened.contents)
     if as_json:
-        print_json({"ok": not faults, **_data(opened.contents, signature), "faults": faults})
+        print_json({"ok": not faults, **_build_json_data(opened.contents, signature), "faults": faults})
     else:
         for name, text in faults.items():
             echo(f"{name}: {text}")
@@ -199,13 +204,15 @@ def bundle_unpack(
     if not is_store and (backup or identities):
         raise click.UsageError("--backup and --identity are for a directory of backups")
     with showing_progress():
-        opened = SoftwareBundle.of(_find(source, backup, identities)) if is_store else SoftwareBundle.open(source)
+        opened = (
+            SoftwareBundle.of(_find_backup(source, backup, identities)) if is_store else SoftwareBundle.open(source)
+        )
         signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
         written = opened.unpack(target)
-    _name_lacks(opened.contents)
+    _warn_of_missing_items(opened.contents)
     software = target.absolute() / "software"
     if as_json:
-        print_json({**_data(opened.contents, signature), "written": written, "software": software})
+        print_json({**_build_json_data(opened.contents, signature), "written": written, "software": software})
         return
     echo(f"{plural(written, 'new file')} from backup {opened.contents.backup}; {signature}")
     echo(f"add to the parameter file:\nsoftware: {software}")

@@ -28,7 +28,7 @@ def write_list(formatter: click.HelpFormatter, notebooks: Path) -> None:
         hint = "run this in a working directory (`runbook init`), or name its notebooks with --notebooks"
         raise ParameterError.of(notebooks / "operations", "", "no operations here", hint)
     with formatter.section("Operations"):
-        formatter.write_dl([(_plain(notebook.number), _plain(notebook.heading)) for notebook in present])
+        formatter.write_dl([(_clean_text(notebook.number), _clean_text(notebook.heading)) for notebook in present])
     formatter.write_paragraph()
     formatter.write_text("`runbook operate NAME --help` shows the parameters of one.")
 
@@ -38,15 +38,15 @@ def write_help(formatter: click.HelpFormatter, notebook: Notebook) -> None:
     kind = own_code.chapter_of(notebook) or chapters.operation(notebook.number)
     formatter.write_paragraph()
     with formatter.indentation():
-        formatter.write_text(_plain(f"{notebook.heading}. {(kind and kind.__doc__) or ''}"))
+        formatter.write_text(_clean_text(f"{notebook.heading}. {(kind and kind.__doc__) or ''}"))
         formatter.write_paragraph()
-        formatter.write_text(_plain(f"Details, and how to undo it: {notebook.path}"))
-    if rows := list(_parameters(notebook, kind.Arguments.model_fields if kind else {})):
+        formatter.write_text(_clean_text(f"Details, and how to undo it: {notebook.path}"))
+    if rows := list(_describe_parameters(notebook, kind.Arguments.model_fields if kind else {})):
         with formatter.section("Parameters"):
             formatter.write_dl(rows)
 
 
-def _parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> Iterator[tuple[str, str]]:
+def _describe_parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> Iterator[tuple[str, str]]:
     """Yield each parameter with its description. The defaults are those of the notebook, which may be customised."""
     defaults = {name: value for name, value in notebook.defaults.items() if name not in NOTEBOOK_OPTIONS}
     if "reason" not in fields and not notebook.has_own_reason:
@@ -58,18 +58,21 @@ def _parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> Iterator[tu
         else:
             note = "[required]" if field.is_required() else ""
         named = [item.text for item in field.metadata if isinstance(item, Metavar)]
-        metavar = named[-1] if named else _metavar(field.annotation)
-        yield _plain(f"-p {name}={metavar}"), f"{_plain(field.description or '')}  {_plain(note)}".strip()
+        metavar = named[-1] if named else _format_metavar(field.annotation)
+        yield (
+            _clean_text(f"-p {name}={metavar}"),
+            f"{_clean_text(field.description or '')}  {_clean_text(note)}".strip(),
+        )
 
 
-def _metavar(annotation: Any) -> str:
+def _format_metavar(annotation: Any) -> str:
     origin, parts = get_origin(annotation), get_args(annotation)
     if origin is Literal:
         return "|".join(map(str, parts))
     if origin in (Union, UnionType):
-        return "|".join(dict.fromkeys(_metavar(part) for part in parts if part is not NoneType))
+        return "|".join(dict.fromkeys(_format_metavar(part) for part in parts if part is not NoneType))
     return "[LIST]" if (origin or annotation) in (list, tuple) else _METAVARS.get(annotation, "VALUE")
 
 
-def _plain(text: str) -> str:
+def _clean_text(text: str) -> str:
     return re.sub(r"\s+", " ", text).strip().translate(VISIBLE)

@@ -29,7 +29,7 @@ NOTEBOOK_OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "
 """The parameters that every notebook has, and how a command sets them."""
 
 
-def _reason(ctx: click.Context, option: click.Parameter, text: str | None) -> str | None:
+def _validate_reason(ctx: click.Context, option: click.Parameter, text: str | None) -> str | None:
     if text is not None and not text.strip():
         raise click.UsageError("--reason is empty", ctx)
     return text
@@ -38,7 +38,7 @@ def _reason(ctx: click.Context, option: click.Parameter, text: str | None) -> st
 reason_option = click.option(
     "--reason",
     metavar="TEXT",
-    callback=_reason,
+    callback=_validate_reason,
     help="Why you run this. It is recorded with the run and with its approvals, and approves nothing.",
 )
 ssh_config_option = click.option(
@@ -148,7 +148,7 @@ def record_path(reference: str, outputs: Path | None = None) -> Path:
 
 
 def record_to_follow(reference: str, outputs: Path | None = None) -> Path:
-    """Like `record_path`, for a record that decides what runs: it names a parameter file, notebooks and approvals.
+    """Return the directory of a record that decides what runs: its parameter file, notebooks and approvals.
 
     Raises ParameterError for one of another user, unless `reference` is its path.
     """
@@ -181,7 +181,7 @@ def point_in_time(text: str) -> datetime:
 
 
 def cut_off(text: str) -> datetime:
-    """Like `point_in_time`, for a command that deletes: `3m` is refused, because it may mean minutes or months."""
+    """Parse a date or an age for a command that deletes. Refuse `3m`, which may mean minutes or months."""
     if age := _MINUTES_OR_MONTHS.fullmatch(text):
         raise click.BadParameter(f"{text!r} is ambiguous: write {age[1]}min for minutes, or {age[1]}mo for months")
     return point_in_time(text)

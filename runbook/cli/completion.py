@@ -13,22 +13,24 @@ from runbook._util.paths import upwards
 def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
     """Offer the names of the operations."""
     paths = (Path(ctx.params.get("notebooks") or upwards("notebooks")) / "operations").glob("*.ipynb")
-    return _matching((path.stem for path in paths if not _is_page(path)), begun)
+    return _filter_by_prefix((path.stem for path in paths if not _is_page(path)), begun)
 
 
 def gates(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
     """Offer the gates of the runbook."""
     from runbook.site import GATES
 
-    return _matching(GATES, begun)
+    return _filter_by_prefix(GATES, begun)
 
 
 def records(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
     """Offer `last` and the names of the records in `outputs`; for a path, the directories that begin with it."""
     if "/" in begun:
         parent = begun.rpartition("/")[0]
-        return _matching((f"{parent}/{path.name}" for path in Path(parent or "/").glob("*/")), begun)
-    return _matching(["last", *(path.parent.name for path in upwards("outputs").glob("*/journal.jsonl"))], begun)
+        return _filter_by_prefix((f"{parent}/{path.name}" for path in Path(parent or "/").glob("*/")), begun)
+    return _filter_by_prefix(
+        ["last", *(path.parent.name for path in upwards("outputs").glob("*/journal.jsonl"))], begun
+    )
 
 
 def _is_page(notebook: Path) -> bool:
@@ -38,5 +40,5 @@ def _is_page(notebook: Path) -> bool:
         return False
 
 
-def _matching(words: Iterable[str], begun: str) -> list[str]:
+def _filter_by_prefix(words: Iterable[str], begun: str) -> list[str]:
     return sorted(word for word in words if word.startswith(begun) and word.isprintable())

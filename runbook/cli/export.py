@@ -1,4 +1,4 @@
-"""`runbook export`."""
+"""`runbook export`: convert the apps for Kubernetes or Compose, and compare old and new."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def kubernetes(**options: Any) -> None:
 
     The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
     """
-    _export("kubernetes", **options)
+    _run_export("kubernetes", **options)
 
 
 @export.command()
@@ -62,10 +62,10 @@ def compose(**options: Any) -> None:
 
     The first run also writes decisions.yml into the directory. Edit it, and repeat the command.
     """
-    _export("compose", **options)
+    _run_export("compose", **options)
 
 
-def _export(
+def _run_export(
     target: Target,
     paths: tuple[Path, ...],
     to: Path,
@@ -74,6 +74,7 @@ def _export(
     details: bool,
     as_json: bool,
 ) -> None:
+    """Write the export to `to`, and print its report. With `strict`, exit with status 3 unless it is exact."""
     import msgspec
 
     from runbook.export import run
@@ -95,6 +96,7 @@ def _export(
 
 
 def _print_report(report: ExportReport, target: Target, to: Path, details: bool) -> None:
+    """Print an export's overview, or all `details`, and the next steps."""
     from runbook.export.report import overview
 
     echo("\n".join(report.text() if details else overview.lines(report)))

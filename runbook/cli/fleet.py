@@ -127,7 +127,7 @@ def fleet() -> None:
 @click.pass_context
 def fleet_check(ctx: click.Context, /, **_: Any) -> None:
     """Check the files and hosts of each site. Changes nothing."""
-    _run(ctx, dict)
+    _run_fleet(ctx, dict)
 
 
 @fleet.command("status")
@@ -135,7 +135,7 @@ def fleet_check(ctx: click.Context, /, **_: Any) -> None:
 @click.pass_context
 def fleet_status(ctx: click.Context, /, **_: Any) -> None:
     """Show whether the services of each site work. Changes nothing."""
-    _run(ctx, dict)
+    _run_fleet(ctx, dict)
 
 
 @fleet.command("plan")
@@ -145,7 +145,7 @@ def fleet_status(ctx: click.Context, /, **_: Any) -> None:
 @click.pass_context
 def fleet_plan(ctx: click.Context, /, **_: Any) -> None:
     """Show what an apply would change on each site, and the gates that it would meet."""
-    _run(ctx, lambda: {"mode": "plan"})
+    _run_fleet(ctx, lambda: {"mode": "plan"})
 
 
 @fleet.command("verify")
@@ -156,7 +156,7 @@ def fleet_plan(ctx: click.Context, /, **_: Any) -> None:
 @click.pass_context
 def fleet_verify(ctx: click.Context, /, **_: Any) -> None:
     """Report the drift of each site, grouped by cause."""
-    _run(ctx, lambda: {"mode": "verify"})
+    _run_fleet(ctx, lambda: {"mode": "verify"})
 
 
 @fleet.command("apply")
@@ -167,7 +167,7 @@ def fleet_verify(ctx: click.Context, /, **_: Any) -> None:
 @click.pass_context
 def fleet_apply(ctx: click.Context, /, **_: Any) -> None:
     """Roll the chapters out on each site. A site that works worse afterwards counts as an error."""
-    _run(ctx, lambda: {"mode": "apply"})
+    _run_fleet(ctx, lambda: {"mode": "apply"})
 
 
 @fleet.command("operate")
@@ -184,9 +184,9 @@ def fleet_operate(ctx: click.Context, /, name: str | None, parameters: dict[str,
     def options() -> dict[str, Any]:
         if name is None:
             raise click.UsageError("Missing argument 'NAME'.")
-        return _operation(ctx, name, mode, parameters)
+        return _build_operation_options(ctx, name, mode, parameters)
 
-    _run(ctx, options)
+    _run_fleet(ctx, options)
 
 
 @fleet.command("backup")
@@ -208,18 +208,18 @@ def fleet_backup(ctx: click.Context, /, directory: str | None, **_: Any) -> None
         if directory is None:
             raise click.UsageError("Missing option '--directory'.")
         texts = texts_of(ctx, "backup") | {"directory": os.path.join(directory, "{site}")}
-        return _operation(ctx, "backup", "apply", texts)
+        return _build_operation_options(ctx, "backup", "apply", texts)
 
-    _run(ctx, options)
+    _run_fleet(ctx, options)
 
 
-def _operation(ctx: click.Context, name: str, mode: str, texts: dict[str, str]) -> dict[str, Any]:
+def _build_operation_options(ctx: click.Context, name: str, mode: str, texts: dict[str, str]) -> dict[str, Any]:
     """Return the options that run an operation. Its arguments are validated later, for each site."""
     values = validated_parameters(name, None, Path(ctx.params["notebooks"] or upwards("notebooks")), texts)
     return {"mode": mode, "operation": name, **({"parameters": values} if values else {})}
 
 
-def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
+def _run_fleet(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     """Begin or resume the run of this command, print its result, and exit. `options` are those of its rollouts."""
     _require_extra()
     from runbook.fleet import FleetRun, run
@@ -227,21 +227,21 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     from runbook.fleet.reviewed import FleetPlan, as_rollout, concerns_plan
     from runbook.rollout.approvals import last_plan
 
-    given = _given(ctx)
+    given = _read_given_options(ctx)
     outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)
     access = {name: given[name] for name in ACCESS if name in given}
     if "://" not in access.get("store", "://"):  # a worker has another working directory
         access["store"] = os.path.abspath(os.path.expanduser(access["store"]))
     skip = given.get("skip", ())
     if "resume" in given:
-        if fixed := _spelled(ctx, [name for name in given if name not in RESUMING]):
+        if fixed := _format_option_names(ctx, [name for name in given if name not in RESUMING]):
             raise click.UsageError(f"--resume continues with the options of the run: remove {fixed}")
         earlier = FleetRun.find_fitting(given["resume"], outputs, lambda other: other.command == ctx.command.name)
         if (command := earlier.history().order.command) != ctx.command.name:
             raise click.UsageError(f"{earlier.directory} is a run of `runbook fleet {command}`: use that command")
         end = run.resume(earlier, access, console, given.get("max_errors", ""), given.get("approve_wave", 0), skip)
     else:
-        order = _order(ctx, given, options())
+        order = _build_order(ctx, given, options())
         plan = None
         if "plan" in given:
             planned = FleetRun.find_fitting(given["plan"], outputs, lambda other: concerns_plan(order, other))
@@ -250,31 +250,33 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
                 line = last_plan.require_plain(planned.directory, site_named="sites" in given, as_rollout=as_rollout)
                 click.echo(line, err=True)
         end = run.start(given.get("sites", ()), order, FleetAccess(**access), outputs, console, plan, skip)
-    _print(end.history, end.directory, as_json="as_json" in given)
+    _print_run(end.history, end.directory, as_json="as_json" in given)
     ctx.exit(end.status)
 
 
-def _given(ctx: click.Context) -> dict[str, Any]:
+def _read_given_options(ctx: click.Context) -> dict[str, Any]:
     """Return the options and arguments on the command line. Raises UsageError for an empty one."""
     given = {name: value for name, value in given_options(ctx, ctx.params).items() if value != ()}
-    if empty := _spelled(ctx, [name for name, value in given.items() if isinstance(value, str) and not value.strip()]):
+    if empty := _format_option_names(
+        ctx, [name for name, value in given.items() if isinstance(value, str) and not value.strip()]
+    ):
         raise click.UsageError(f"{empty} is empty")  # an empty variable must not select a default
     return given
 
 
-def _spelled(ctx: click.Context, names: Sequence[str]) -> str:
+def _format_option_names(ctx: click.Context, names: Sequence[str]) -> str:
     """Return these parameters of the command as they are written."""
     chosen = (parameter for parameter in ctx.command.params if parameter.name in names)
     return ", ".join(item.opts[0] if isinstance(item, click.Option) else item.human_readable_name for item in chosen)
 
 
-def _order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[str, Any]) -> FleetOrder:
+def _build_order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[str, Any]) -> FleetOrder:
     """Return the order of a new run. Raises UsageError for options that contradict each other."""
     from runbook.fleet.order import FleetOrder
 
     for name, needed in (("approve_wave", "resume"), ("worker_timeout", "scheduler")):
         if name in given and needed not in given:
-            raise click.UsageError(f"{_spelled(ctx, [name])} needs --{needed}")
+            raise click.UsageError(f"{_format_option_names(ctx, [name])} needs --{needed}")
     if "plan" in given and options["mode"] != "apply":
         raise click.UsageError("--plan needs --mode apply")
     if "sites" not in given and "plan" not in given:
@@ -288,7 +290,8 @@ def _order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[str, A
     )
 
 
-def _print(history: FleetHistory, directory: Path, *, as_json: bool) -> None:
+def _print_run(history: FleetHistory, directory: Path, *, as_json: bool) -> None:
+    """Print a fleet run as JSON, or as the table of its sites and the closing lines."""
     from runbook.fleet import record, tables
 
     if as_json:
@@ -326,7 +329,7 @@ def fleet_show(ctx: click.Context, reference: str, site: str | None, outputs: Pa
     run = FleetRun.find(reference, outputs or "outputs")
     history = run.history()
     if site is None:
-        _print(history, run.directory, as_json=as_json)
+        _print_run(history, run.directory, as_json=as_json)
     else:
         require_site("--site", site, history.states)
         for line in tables.lines_of_site(history.states[site], run.outputs):
@@ -347,7 +350,9 @@ def fleet_scheduler(ctx: click.Context, /, address: str, **_: Any) -> None:
     from runbook.fleet import cluster
     from runbook.fleet.order import FleetAccess
 
-    access = FleetAccess(scheduler=address, **{name: value for name, value in _given(ctx).items() if name in ACCESS})
+    access = FleetAccess(
+        scheduler=address, **{name: value for name, value in _read_given_options(ctx).items() if name in ACCESS}
+    )
     cluster.serve_scheduler(access, lambda where: echo(f"listening at {where}"))
 
 
@@ -380,6 +385,6 @@ def fleet_worker(ctx: click.Context, /, address: str, reaches: tuple[str, ...], 
     from runbook.fleet import cluster
     from runbook.fleet.order import FleetAccess
 
-    given = _given(ctx)
+    given = _read_given_options(ctx)
     access = FleetAccess(scheduler=address, **{name: value for name, value in given.items() if name in ACCESS})
     cluster.serve_worker(access, given.get("outputs") or upwards("outputs"), reaches, listen, echo)

@@ -17,7 +17,7 @@ from runbook.errors import RunbookError, install_hint
 @click.command(add_help_option=False, context_settings={"ignore_unknown_options": True, "allow_extra_args": True})
 def lab() -> None:
     """A cluster for rehearsals. Not installed: run this command to see how to install it."""
-    raise RunbookError("the lab is not installed", hint(_origin()))
+    raise RunbookError("the lab is not installed", hint(_read_install_origin()))
 
 
 def hint(origin: dict[str, Any]) -> str:
@@ -34,7 +34,7 @@ def hint(origin: dict[str, Any]) -> str:
     return f"{install_hint('git+REPOSITORY#subdirectory=rehearsal')}, with the URL of the runbook's repository"
 
 
-def _origin() -> dict[str, Any]:
+def _read_install_origin() -> dict[str, Any]:
     try:
         return dict(json.loads(distribution("runbook").read_text("direct_url.json") or "{}"))
     except PackageNotFoundError:

@@ -1,4 +1,4 @@
-"""`runbook operate`."""
+"""`runbook operate`: list the operations, or run one."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from runbook.cli.gates import gate_options
 from runbook.cli.running import Invocation, given_options, run_options
 
 
-def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, str]:
+def _parse_parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, str]:
     """Return the values of `-p NAME=VALUE` by their names, as they were written."""
     values = {}
     for text in given:
@@ -35,12 +35,12 @@ parameters_option = click.option(
     "parameters",
     metavar="NAME=VALUE",
     multiple=True,
-    callback=_parameters,
+    callback=_parse_parameters,
     help="A parameter of the operation, for instance -p hosts=node3 or -p disk_days=30; may be repeated.",
 )
 
 
-def _value(name: str, text: str, default: object) -> Any:
+def _parse_value(name: str, text: str, default: object) -> Any:
     """Read a value as YAML. If the notebook's default is a string, keep it as written, unless it is a `[list]`."""
     from ruamel.yaml import YAML
     from ruamel.yaml.error import YAMLError
@@ -57,6 +57,7 @@ def _value(name: str, text: str, default: object) -> Any:
 
 
 def _refuse_cut_values(name: str, text: str) -> None:
+    """Raise ParameterError if YAML has split an unquoted value of `text` at a comma."""
     from runbook.errors import COMMAND_LINE, ParameterError
     from runbook.site import yaml_commas, yaml_source
 
@@ -77,7 +78,7 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
 
     notebook = notebook_of(notebooks, name)
     defaults = notebook.defaults
-    given = {key: _value(key, text, defaults.get(key)) for key, text in texts.items()}
+    given = {key: _parse_value(key, text, defaults.get(key)) for key, text in texts.items()}
     notebook.prepare(given, {})
     if site_file is not None and chapters.operation(name) is not None:
         chapters.validate_arguments(notebook, Site.load(site_file), given)
@@ -116,6 +117,7 @@ class OperateCommand(click.Command):
         return super().parse_args(ctx, args)
 
     def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the help of the operation that the command line names, or else that of the command."""
         words = {key: value for key, value in ctx.meta.get(__name__, {}).items() if isinstance(value, str)}
         if "name" not in words:
             super().format_help(ctx, formatter)

@@ -10,7 +10,7 @@ import click
 from runbook.cli.common import mode_option, reason_option, site_argument
 
 
-def _page_options(command: Callable[..., None]) -> Callable[..., None]:
+def _add_page_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the argument and the options that all pages have."""
     for decorate in (
         reason_option,
@@ -26,7 +26,7 @@ def _page_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 @click.command()
-@_page_options
+@_add_page_options
 def console(site: Path, bind: str, port: int, mode: str, reason: str | None = None) -> None:
     """Serve a web page to manage SITE's registry.
 
@@ -40,7 +40,7 @@ def console(site: Path, bind: str, port: int, mode: str, reason: str | None = No
 
 
 @click.command()
-@_page_options
+@_add_page_options
 @click.option(
     "--language", type=click.Choice(["en", "zh"]), default="en", show_default=True, help="Language of the labels."
 )

@@ -21,13 +21,13 @@ class PathType(click.Path):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if isinstance(value, str):
-            value = self._path(value)
+            value = self._parse_path(value)
         return super().convert(value, param, ctx)
 
-    def _path(self, text: str) -> Path:
+    def _parse_path(self, text: str) -> Path:
         if text.startswith("~") and os.path.lexists(text):
             raise click.BadParameter(f"{text!r} is ambiguous\n  hint: write the full path. {where_written(Path(text))}")
-        path = _checked(text, self._hint)
+        path = _validate_local_path(text, self._hint)
         if text.startswith("./") and not re.fullmatch(r"[\w.-]*", str(path).partition("/")[0]):
             return path.absolute()  # a Path drops the ./ that marks the name as literal
         return path
@@ -42,11 +42,11 @@ class PathText(click.types.StringParamType):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         text = str(value)
         if text.strip() and not re.fullmatch(self._other, text):
-            _checked(text, self._hint)
+            _validate_local_path(text, self._hint)
         return text
 
 
-def _checked(text: str, hint: str) -> Path:
+def _validate_local_path(text: str, hint: str) -> Path:
     try:
         return local_path(text, is_input=os.path.isfile(text), hint=hint)
     except NotLocal as error:

@@ -48,14 +48,14 @@ GAP = "  "
 """Between two columns."""
 
 
-def _outputs(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> Path:
+def _warn_if_missing(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> Path:
     """Warn of a named directory that does not exist. It is no error: the first rollout creates it."""
     if ctx.get_parameter_source("outputs") is not ParameterSource.DEFAULT and not os.path.isdir(outputs):
         echo(f"warning: the directory {outputs} does not exist", err=True)
     return outputs
 
 
-def _outcome(text: str) -> str:
+def _parse_outcome(text: str) -> str:
     """Return the outcome that a text names, in any case and with - or _ for a blank. Raises BadParameter."""
     from runbook.outcomes import INTERRUPTED, Outcome
     from runbook.records.listing import FINDINGS
@@ -67,7 +67,7 @@ def _outcome(text: str) -> str:
 
 
 outputs_argument = click.argument(
-    "outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"), callback=_outputs
+    "outputs", type=DIRECTORY, required=False, default=lambda: upwards("outputs"), callback=_warn_if_missing
 )
 
 
@@ -77,7 +77,7 @@ outputs_argument = click.argument(
 @click.option("--mode", type=click.Choice(["plan", "apply", "verify"]), help="Only records of this mode.")
 @click.option(
     "--outcome",
-    type=_outcome,
+    type=_parse_outcome,
     metavar="TEXT",
     help="Only records with this outcome, for instance drift or 'would change'.",
 )
@@ -124,7 +124,7 @@ def list_records(
         return
     rows = [row for row in rows if listing.matches(row, **period)]
     if hosts:
-        counted = (listing.on_hosts(row, history, hosts) for row, history in _histories(outputs, rows))
+        counted = (listing.on_hosts(row, history, hosts) for row, history in _read_histories(outputs, rows))
         rows = [row for row in counted if row is not None]
     if as_json:
         print_json(msgspec.to_builtins(rows))
@@ -132,7 +132,7 @@ def list_records(
         _print_list(rows)
 
 
-def _histories(outputs: Path, rows: Iterable[RecordRow]) -> Iterator[tuple[RecordRow, History]]:
+def _read_histories(outputs: Path, rows: Iterable[RecordRow]) -> Iterator[tuple[RecordRow, History]]:
     """Yield the records that can be read, and warn of the others: an audit must not miss them silently."""
     from runbook.errors import RecordError
     from runbook.records.record import history_of
@@ -152,12 +152,13 @@ def _list_changes(
     since: datetime | None,
     until: datetime | None,
 ) -> None:
+    """Print the changes that these records made to `hosts` within the period, the oldest first."""
     from runbook.records.host_history import ChangeFilter
 
     wanted = ChangeFilter(hosts, since, until)
     # A record that began earlier may have been resumed within the period.
     rows = [row for row in rows if not (since and row.finished and datetime.fromisoformat(row.finished) < since)]
-    runs = [run for _, history in _histories(outputs, rows) for run in wanted.runs(history)]
+    runs = [run for _, history in _read_histories(outputs, rows) for run in wanted.runs(history)]
     runs.sort(key=lambda run: run.changes[0].time)
     if as_json:
         print_json([run.row() for run in runs])
@@ -168,10 +169,10 @@ def _list_changes(
 def _print_list(rows: Sequence[RecordRow]) -> None:
     """Print the columns that fit. Rich is slow with many rows, so it gets only a table that must be wrapped."""
     console = table_console()
-    cells = [[*map(_text, _cells(row))] for row in rows]
+    cells = [[*map(_format_cell, _list_cells(row))] for row in rows]
     is_plain = all(text.isprintable() for row in cells for text in row)
     for count in range(len(HEADINGS), HEADINGS.index("ran"), -1):
-        if is_plain and (lines := _aligned([row[:count] for row in (HEADINGS, *cells)], console.width)):
+        if is_plain and (lines := _align_columns([row[:count] for row in (HEADINGS, *cells)], console.width)):
             console.print(Text(lines[0], "table.header"))
             click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
             if count < len(HEADINGS):
@@ -179,11 +180,11 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
             return
     longest = max((len(row.record) for row in rows), default=0)
     first = Column(HEADINGS[0], min_width=longest)  # never shortened, however narrow the terminal
-    console.print(_table((first, *HEADINGS[1:]), cells))
+    console.print(_build_table((first, *HEADINGS[1:]), cells))
 
 
-def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
-    """Return the lines of a table, as `_table` shows it; None unless each row fits on one line of `width` columns."""
+def _align_columns(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
+    """Return a table's lines, as `_build_table` shows it; None unless each row fits into `width` columns."""
     columns = list(zip_longest(*rows, fillvalue=""))
     widths = [max(map(cell_len, column)) for column in columns]
     if sum(widths) + len(GAP) * (len(widths) - 1) > width:
@@ -195,7 +196,7 @@ def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
     return [GAP.join(row) for row in zip(*padded, strict=True)]
 
 
-def _cells(row: RecordRow) -> tuple[object, ...]:
+def _list_cells(row: RecordRow) -> tuple[object, ...]:
     if row.problem:
         return row.record, "", row.problem
     outcome = row.outcome_text if row.closed else "(not closed)"
@@ -203,15 +204,15 @@ def _cells(row: RecordRow) -> tuple[object, ...]:
     return row.record, row.mode, outcome, ran, *(getattr(row, name) for name in COUNTS), row.operator
 
 
-def _table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) -> Table:
+def _build_table(columns: Iterable[Column | str], rows: Iterable[Iterable[object]]) -> Table:
     """Return a table that shows values from records literally: neither as rich's markup nor as control characters."""
     table = Table(*columns, box=None, pad_edge=False)
     for row in rows:
-        table.add_row(*(Text(_text(value)) for value in row))
+        table.add_row(*(Text(_format_cell(value)) for value in row))
     return table
 
 
-def _text(value: object) -> str:
+def _format_cell(value: object) -> str:
     return "" if value is None else str(value).translate(VISIBLE)
 
 
@@ -307,7 +308,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
         print_json(rows)
         return
-    print_table(_table([Column(Text(name)) for name in result.columns], result.rows))
+    print_table(_build_table([Column(Text(name)) for name in result.columns], result.rows))
 
 
 @click.command("export")

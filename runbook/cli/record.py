@@ -1,4 +1,4 @@
-"""`runbook record`."""
+"""`runbook record`: verify, sign and close records. `reading` has the other commands of the group."""
 
 from __future__ import annotations
 
@@ -83,12 +83,12 @@ def record_verify(
         counts, lines = signatures.describe(result, allowed, authorities)
         good = good and (counts or not result.closed or not require_signature)
         if as_json:
-            rows.append(_verification_data(result, counts, lines))
+            rows.append(_build_verification_data(result, counts, lines))
         else:
             _print_verification(result, counts, lines)
     anchored = None
     if anchors is not None:
-        audit = _audit(anchors, path if several else records.parent_of(path))
+        audit = _audit_anchors(anchors, path if several else records.parent_of(path))
         good = good and audit.ok
         anchored = {"ok": audit.ok, "notes": list(audit.lines())}
         if not as_json:
@@ -107,7 +107,8 @@ def _print_verification(result: Verification, is_signed: bool, signatures: Seque
         echo(f"  to close it: runbook record close {result.directory}")
 
 
-def _verification_data(result: Verification, is_signed: bool, signatures: Sequence[str]) -> dict[str, object]:
+def _build_verification_data(result: Verification, is_signed: bool, signatures: Sequence[str]) -> dict[str, object]:
+    """Return a record's verification as `--json` prints it."""
     return {
         "record": result.directory,
         "intact": result.ok,
@@ -119,7 +120,7 @@ def _verification_data(result: Verification, is_signed: bool, signatures: Sequen
     }
 
 
-def _audit(site: Path, outputs: Path) -> AnchorAudit:
+def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
     """Compare records with the anchors of a site."""
     from runbook.rollout.anchors import AnchorAudit
     from runbook.site import Site

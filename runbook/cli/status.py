@@ -1,4 +1,4 @@
-"""`runbook status`."""
+"""`runbook status`: print the cluster's state, and the cause of any trouble."""
 
 from __future__ import annotations
 
@@ -45,19 +45,20 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     with telling_waits():
         result = ClusterStatus.ask(loaded, explain=True)
     if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
-        click.echo(json.dumps(redact_data(_as_data(result)), indent=2))
+        click.echo(json.dumps(redact_data(_build_json_data(result)), indent=2))
     else:
         if result.applying:
             echo(f"an apply is running: {result.applying}")
         _print_parts(result)
-        for line in _explanation(result):
+        for line in _explain_status(result):
             echo(redact(line))
         limit = " (no host could be read)" if result.no_host_read else ""
         click.echo(f"{result.site}: {result.state}{limit}")
     ctx.exit(result.exit_status)
 
 
-def _as_data(result: ClusterStatus) -> dict[str, Any]:
+def _build_json_data(result: ClusterStatus) -> dict[str, Any]:
+    """Return the status as `--json` prints it, before secrets are masked."""
     from runbook.causes.diagnosis import Diagnosis
 
     return {
@@ -73,6 +74,7 @@ def _as_data(result: ClusterStatus) -> dict[str, Any]:
 
 
 def _print_parts(result: ClusterStatus) -> None:
+    """Print a row for each part of the cluster: its mark, its name and its summary, with secrets masked."""
     from rich.table import Table
     from rich.text import Text
 
@@ -86,7 +88,8 @@ def _print_parts(result: ClusterStatus) -> None:
     print_table(table)
 
 
-def _explanation(result: ClusterStatus) -> Iterator[str]:
+def _explain_status(result: ClusterStatus) -> Iterator[str]:
+    """Yield the lines below the table: causes, risks and differences; without a diagnosis, what was not seen."""
     from runbook.causes import text
 
     diagnosis = result.diagnosis

@@ -17,8 +17,11 @@ if TYPE_CHECKING:
     from runbook.store import Backup, Store
 
 
-def _directory(ctx: click.Context, _: click.Parameter, path: Path | None) -> Path | None:
-    """Return a directory as it is, and for a parameter file its `backups.store`. Raises ParameterError."""
+def _resolve_store(ctx: click.Context, _: click.Parameter, path: Path | None) -> Path | None:
+    """Return a directory as it is.
+
+    For a parameter file, return its `backups.store`, and set `named_site`. Raises ParameterError.
+    """
     if path is None or ctx.resilient_parsing or os.path.isdir(path):
         return path
     if not os.path.isfile(path) and path.suffix not in (".yml", ".yaml"):
@@ -32,9 +35,9 @@ def _directory(ctx: click.Context, _: click.Parameter, path: Path | None) -> Pat
     return site.backups.store
 
 
-store_argument = click.argument("directory", metavar="DIR|SITE", type=STORE_OR_SITE, callback=_directory)
+store_argument = click.argument("directory", metavar="DIR|SITE", type=STORE_OR_SITE, callback=_resolve_store)
 optional_store_argument = click.argument(
-    "directory", metavar="[DIR|SITE]", type=STORE_OR_SITE, callback=_directory, required=False
+    "directory", metavar="[DIR|SITE]", type=STORE_OR_SITE, callback=_resolve_store, required=False
 )
 
 

@@ -48,13 +48,13 @@ def unattended(site: Path, command: Sequence[str], expect_backup: bool) -> None:
         with suppress(ParameterError):  # the command reports refused parameters
             if reason := missed_backup(Site.load(site), datetime.now(UTC)):
                 is_missed = True
-                _report(site, reason)
-    status, reason = _run(command)
+                _report_failure(site, reason)
+    status, reason = _run_command(command)
     if reason:
-        _report(site, reason)
+        _report_failure(site, reason)
     # Last, so that the unit ends as soon after it as after a real alarm.
     if tuple(command[:3]) == _BACKUP and alarm_request(Path(), site).exists():
-        if _report(site, _TEST_ALARM):
+        if _report_failure(site, _TEST_ALARM):
             alarm_request(Path(), site).unlink()
         else:
             status = status or 1
@@ -88,7 +88,7 @@ def missed_backup(site: Site, now: datetime) -> str:
     return ""
 
 
-def _run(command: Sequence[str]) -> tuple[int, str]:
+def _run_command(command: Sequence[str]) -> tuple[int, str]:
     """Run a command with its output passed on. Return its exit status, and the failure if no record has reported it."""
     words = list(command)
     if words[0] == "runbook":
@@ -102,7 +102,9 @@ def _run(command: Sequence[str]) -> tuple[int, str]:
     # systemd signals all processes of a unit. This one must outlive the command, which closes its record.
     signal.signal(signal.SIGTERM, lambda *_: None)
     with process, ThreadPoolExecutor(2) as pool:
-        printed, errors = pool.map(_passed_on, (process.stdout, process.stderr), (sys.stdout.buffer, sys.stderr.buffer))
+        printed, errors = pool.map(
+            _copy_stream, (process.stdout, process.stderr), (sys.stdout.buffer, sys.stderr.buffer)
+        )
     status = process.returncode
     if status == 0 or (printed and _is_closed_record(printed[-1])):
         return status, ""
@@ -120,7 +122,7 @@ def _has_one_output() -> bool:
         return False
 
 
-def _passed_on(source: IO[bytes] | None, target: IO[bytes]) -> list[str]:
+def _copy_stream(source: IO[bytes] | None, target: IO[bytes]) -> list[str]:
     """Copy a stream, and return its last lines."""
     last: deque[bytes] = deque(maxlen=_LINES)
     for line in source or ():
@@ -134,8 +136,8 @@ def _is_closed_record(line: str) -> bool:
     return bool(line) and os.path.isdir(line) and record.is_closed(Path(line))
 
 
-def _report(site_file: Path, reason: str) -> bool:
-    """Print a failure, and send it. Return False if the notification failed."""
+def _report_failure(site_file: Path, reason: str) -> bool:
+    """Print a failure's first line, and send it as the site's notification. Return False if sending failed."""
     print_note(reason.partition("\n")[0])
     try:
         site = Site.load(site_file)

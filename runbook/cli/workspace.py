@@ -131,7 +131,7 @@ def init(
     if timers is not None:
         _write_timers(directory, timers, install, test_alarm)
         return
-    if flags := _given({"install", "test_alarm"}):
+    if flags := _format_given_flags({"install", "test_alarm"}):
         raise click.UsageError(f"add --timers SITE, or remove {flags}")
     if upgrade:
         layout.require_existing(directory)
@@ -146,7 +146,7 @@ def init(
         question = "Addresses of new hosts, separated by blanks (Enter: adopt an existing cluster later)"
         hosts = tuple(click.prompt(question, default="", show_default=False).split())
     if not hosts:
-        if flags := _given({"name", "user", "known_hosts", "ssh_config"}):
+        if flags := _format_given_flags({"name", "user", "known_hosts", "ssh_config"}):
             raise click.UsageError(f"name the hosts with --hosts, or remove {flags}")
         for note in layout.upgrade(directory):
             click.echo(note)
@@ -164,7 +164,7 @@ def init(
     click.echo(f"next: cd {shlex.quote(str(directory))} && runbook check {path.relative_to(directory)}")
 
 
-def _given(names: Set[str]) -> str:
+def _format_given_flags(names: Set[str]) -> str:
     """Return the flags of those of these options that are on the command line."""
     ctx = click.get_current_context()
     given = given_options(ctx, names)
@@ -172,10 +172,13 @@ def _given(names: Set[str]) -> str:
 
 
 def _write_timers(directory: Path, site_file: Path, install: bool, test_alarm: bool) -> None:
+    """Write a site's systemd units and, with `install`, install and start them. Print the next step."""
     from runbook.site import Site
     from runbook.workspace import installing, timers
 
-    if flags := _given(click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}):
+    if flags := _format_given_flags(
+        click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}
+    ):
         raise click.UsageError(f"--timers takes all from SITE: remove {flags}")
     if install:
         installing.require_systemd()

@@ -71,7 +71,7 @@ class AllowedSigners:
             reason = error.strerror if isinstance(error, OSError) else error
             raise SigningError(f"{path}: cannot be read: {reason}", "name an allowed signers file") from error
         lines = ((number, line.strip()) for number, line in enumerate(text.splitlines(), 1))
-        return cls(path, tuple(_parse(path, number, line) for number, line in lines if line and line[0] != "#"))
+        return cls(path, tuple(_parse_line(path, number, line) for number, line in lines if line and line[0] != "#"))
 
     def find(self, key: str, time: datetime) -> tuple[str | None, str]:
         """Look up the signer of a signature that was made at `time` with the key of this fingerprint.
@@ -96,16 +96,16 @@ def matches(patterns: str, name: str) -> bool:
     return any(fnmatch.fnmatchcase(name, pattern) for pattern in listed if not pattern.startswith("!"))
 
 
-def _parse(path: Path, number: int, line: str) -> AllowedSigner:
+def _parse_line(path: Path, number: int, line: str) -> AllowedSigner:
     try:
-        return _signer(number, _FIELD.findall(line))
+        return _parse_signer(number, _FIELD.findall(line))
     except SigningError as error:
         raise SigningError(f"{path}:{number}: {error.message}", error.hint) from None
     except ValueError as error:
         raise SigningError(f"{path}:{number}: {error}", _FORM) from None
 
 
-def _signer(number: int, fields: Sequence[str]) -> AllowedSigner:
+def _parse_signer(number: int, fields: Sequence[str]) -> AllowedSigner:
     """Return the signer of a line. Raises SigningError and ValueError for a line that ssh-keygen does not accept."""
     position = next((index for index in range(3) if _is_key(*fields[index : index + 2])), None)
     if position is None:
@@ -115,8 +115,8 @@ def _signer(number: int, fields: Sequence[str]) -> AllowedSigner:
     principals = fields[0].strip('"')
     if all(pattern.startswith("!") or not pattern for pattern in principals.split(",")):
         raise SigningError(f"the principals {fields[0]} match no name", "add a principal without `!`")
-    options = _options(fields[1]) if position == 2 else {}
-    after, before = _time(options.get("valid-after")), _time(options.get("valid-before"))
+    options = _parse_options(fields[1]) if position == 2 else {}
+    after, before = _parse_time(options.get("valid-after")), _parse_time(options.get("valid-before"))
     if after and before and before <= after:
         raise SigningError("valid-before is not later than valid-after", "correct one of the times")
     key = fingerprint(fields[position + 1])
@@ -134,7 +134,7 @@ def _is_key(kind: str = "", encoded: str = "") -> bool:
     return bool(kind) and blob.startswith(len(kind).to_bytes(4) + kind.encode())
 
 
-def _options(text: str) -> dict[str, str]:
+def _parse_options(text: str) -> dict[str, str]:
     """Return the values of a line's options by their names in lower case. Raises SigningError."""
     parsed = list(_OPTION.finditer(text))
     names = [match[1].lower() for match in parsed]
@@ -150,7 +150,7 @@ def _options(text: str) -> dict[str, str]:
     return {name: match[3] or match[2] for name, match in zip(names, parsed, strict=True)}
 
 
-def _time(text: str | None) -> datetime | None:
+def _parse_time(text: str | None) -> datetime | None:
     """Return a time of ssh-keygen, `YYYYMMDD[HHMM[SS]][Z|UTC]`. Without a suffix it is this machine's local time."""
     if text is None:
         return None

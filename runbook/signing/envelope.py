@@ -33,8 +33,8 @@ class EnvelopeSignature:
         """Return the signature as it is in the envelope. `keyid` is the key's fingerprint."""
         stamped = {}
         if self.timestamp is not None:
-            stamped = {"timestamp": {"rfc3161": _encode(self.timestamp), "sha256": sha256(self.timestamp)}}
-        return {"keyid": self.key.fingerprint, "sig": _encode(self.value), "key": self.key.text, **stamped}
+            stamped = {"timestamp": {"rfc3161": _encode_base64(self.timestamp), "sha256": sha256(self.timestamp)}}
+        return {"keyid": self.key.fingerprint, "sig": _encode_base64(self.value), "key": self.key.text, **stamped}
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class Envelope:
         """
         try:
             content = json.loads(data)
-            signatures = tuple(_signature(fields) for fields in content["signatures"])
+            signatures = tuple(_parse_signature(fields) for fields in content["signatures"])
             payload = base64.b64decode(content["payload"], validate=True)
             envelope = cls(payload, signatures, str(content["payloadType"]))
         except (LookupError, TypeError, AttributeError, RecursionError) as error:
@@ -66,7 +66,7 @@ class Envelope:
     def serialize(self) -> bytes:
         """Return the content of the envelope's file: compact JSON on one line, as `jq --compact-output` prints it."""
         content = {
-            "payload": _encode(self.payload),
+            "payload": _encode_base64(self.payload),
             "payloadType": self.payload_type,
             "signatures": [signature.fields() for signature in self.signatures],
         }
@@ -96,12 +96,12 @@ class Envelope:
         return [sha256(envelope.serialize()) for envelope in earlier]
 
 
-def _signature(fields: dict[str, Any]) -> EnvelopeSignature:
+def _parse_signature(fields: dict[str, Any]) -> EnvelopeSignature:
     stamp = fields.get("timestamp")
     timestamp = None if stamp is None else base64.b64decode(stamp["rfc3161"], validate=True)
     value = base64.b64decode(fields["sig"], validate=True)
     return EnvelopeSignature(SshPublicKey.parse(fields["key"]), value, timestamp)
 
 
-def _encode(data: bytes) -> str:
+def _encode_base64(data: bytes) -> str:
     return base64.b64encode(data).decode()

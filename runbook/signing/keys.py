@@ -50,10 +50,10 @@ class SshPublicKey:
             raise ValueError(str(error)) from error
         if not isinstance(key, Ed25519PublicKey):
             raise ValueError(f"not a key of type {TYPE}")
-        return cls._of(key)
+        return cls._from_key(key)
 
     @classmethod
-    def _of(cls, key: Ed25519PublicKey) -> SshPublicKey:
+    def _from_key(cls, key: Ed25519PublicKey) -> SshPublicKey:
         return cls(key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode())
 
     @cached_property
@@ -93,25 +93,25 @@ def load(reference: str) -> SigningKey:
     hold the key. Raises SigningError if the key cannot be used.
     """
     if reference == AGENT or reference.startswith(f"{AGENT}:"):
-        return _from_agent(reference.partition(":")[2])
+        return _select_agent_key(reference.partition(":")[2])
     path = Path(reference).expanduser()
-    content = _read(path)
+    content = _read_key_file(path)
     try:
         key = load_ssh_private_key(content, password=None)
     except TypeError:  # the key has a passphrase
-        return _held_by_agent(path, path.with_name(f"{path.name}.pub"))
+        return _find_matching_agent_key(path, path.with_name(f"{path.name}.pub"))
     except (ValueError, UnsupportedAlgorithm) as error:
         if content.startswith(TYPE.encode()):
-            return _held_by_agent(path, path)
+            return _find_matching_agent_key(path, path)
         raise SigningError(
             f"{path}: not a private key of OpenSSH: {error}", "name a key made by: ssh-keygen -t ed25519"
         ) from error
     if not isinstance(key, Ed25519PrivateKey):
         raise SigningError(f"{path}: not an Ed25519 key", "make one with: ssh-keygen -t ed25519")
-    return SigningKey(SshPublicKey._of(key.public_key()), key.sign)
+    return SigningKey(SshPublicKey._from_key(key.public_key()), key.sign)
 
 
-def _read(path: Path) -> bytes:
+def _read_key_file(path: Path) -> bytes:
     try:
         return read_regular(path, LARGEST)
     except OSError as error:
@@ -119,19 +119,20 @@ def _read(path: Path) -> bytes:
         raise SigningError(message, "name a key file, or `agent` for a key in ssh-agent") from error
 
 
-def _held_by_agent(path: Path, public: Path) -> SigningKey:
+def _find_matching_agent_key(path: Path, public: Path) -> SigningKey:
     """Return the key in ssh-agent that matches the public key in the file `public`. `path` is for messages."""
     try:
-        requested = SshPublicKey.parse(_read(public).decode()).fingerprint
-        return next(key for key in _agent_keys() if key.public.fingerprint == requested)
+        requested = SshPublicKey.parse(_read_key_file(public).decode()).fingerprint
+        return next(key for key in _list_agent_keys() if key.public.fingerprint == requested)
     except (SigningError, ValueError, StopIteration):
         problem = "contains only a public key" if path == public else "has a passphrase"
         message = f"{path}: the key {problem}, and ssh-agent does not hold it"
         raise SigningError(message, f"run: ssh-add {path.with_suffix('') if path == public else path}") from None
 
 
-def _from_agent(requested: str) -> SigningKey:
-    keys = _agent_keys()
+def _select_agent_key(requested: str) -> SigningKey:
+    """Return ssh-agent's Ed25519 key with this fingerprint, or its only one if that is empty. Raises SigningError."""
+    keys = _list_agent_keys()
     chosen = [key for key in keys if requested in ("", key.public.fingerprint)]
     if len(chosen) == 1:
         return chosen[0]
@@ -144,7 +145,7 @@ def _from_agent(requested: str) -> SigningKey:
 
 
 @contextmanager
-def _agent() -> Iterator[Agent]:
+def _connect_to_agent() -> Iterator[Agent]:
     """Connect to ssh-agent. paramiko's constructor asks for the keys, and leaves the socket open if that fails."""
     from paramiko import Agent
 
@@ -153,12 +154,12 @@ def _agent() -> Iterator[Agent]:
         yield agent
 
 
-def _agent_keys() -> list[SigningKey]:
+def _list_agent_keys() -> list[SigningKey]:
     """Return the Ed25519 keys in ssh-agent; none if no agent runs."""
     import paramiko  # only for ssh-agent: a starting kernel does not need it
 
     try:
-        with _agent() as agent:
+        with _connect_to_agent() as agent:
             texts = [f"{TYPE} {key.get_base64()}" for key in agent.get_keys() if key.get_name() == TYPE]
     except (*_GARBLED, paramiko.SSHException) as error:
         raise SigningError(f"ssh-agent cannot be used: {error}", "check SSH_AUTH_SOCK, or name a key file") from error
@@ -166,10 +167,11 @@ def _agent_keys() -> list[SigningKey]:
 
 
 def _sign_by_agent(public: SshPublicKey, data: bytes) -> bytes:
+    """Return ssh-agent's raw signature of `data` with this key. Raises SigningError."""
     import paramiko
 
     try:
-        with _agent() as agent:
+        with _connect_to_agent() as agent:
             (key,) = (key for key in agent.get_keys() if public.text == f"{TYPE} {key.get_base64()}")
             answer = paramiko.Message(cast(bytes, key.sign_ssh_data(data)))  # types-paramiko names another type
     except (*_GARBLED, paramiko.SSHException) as error:

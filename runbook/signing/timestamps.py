@@ -29,7 +29,7 @@ def request(url: str, data: bytes) -> bytes:
     Only the SHA-256 of the data is sent. Raises SigningError if the authority does not grant a timestamp, or if
     the timestamp is not for this request (RFC 3161, 2.2).
     """
-    query = _openssl("-query", "-digest", sha256(data), "-sha256", "-cert")
+    query = _run_openssl_ts("-query", "-digest", sha256(data), "-sha256", "-cert")
     headers = {"Content-Type": "application/timestamp-query"}
     try:
         with requests.post(url, data=query, headers=headers, timeout=PATIENCE, stream=True) as answer:
@@ -40,15 +40,15 @@ def request(url: str, data: bytes) -> bytes:
     if len(response) > LARGEST:
         raise SigningError(f"{url}: no timestamp: the answer is larger than {LARGEST} bytes", _HINT)
     time_of(response)
-    asked, granted = _subject("-query", query), _subject("-reply", response)
+    asked, granted = _read_digest_and_nonce("-query", query), _read_digest_and_nonce("-reply", response)
     if differing := [name for name in asked if asked[name] != granted[name]]:
         raise SigningError(f"{url}: no timestamp: the answer has another {' and '.join(differing)}", _HINT)
     return bytes(response)
 
 
-def _subject(kind: str, message: bytes) -> dict[str, list[str]]:
+def _read_digest_and_nonce(kind: str, message: bytes) -> dict[str, list[str]]:
     """Return the parts of a request (`-query`) that its answer (`-reply`) must repeat."""
-    text = _openssl(kind, "-in", "/dev/stdin", "-text", stdin=message).decode(errors="replace")
+    text = _run_openssl_ts(kind, "-in", "/dev/stdin", "-text", stdin=message).decode(errors="replace")
     return {
         "digest": re.findall(r"^(?:Hash Algorithm: .*| +[0-9a-f]{4} - .*)$", text.partition("\nNonce:")[0], re.M),
         "nonce": re.findall(r"^Nonce: .*$", text, re.M),
@@ -57,7 +57,7 @@ def _subject(kind: str, message: bytes) -> dict[str, list[str]]:
 
 def time_of(response: bytes) -> datetime:
     """Return the time in a timestamp, which is not verified. Raises SigningError if it is damaged or not granted."""
-    text = _openssl("-reply", "-in", "/dev/stdin", "-text", stdin=response).decode(errors="replace")
+    text = _run_openssl_ts("-reply", "-in", "/dev/stdin", "-text", stdin=response).decode(errors="replace")
     time = re.search(r"^Time stamp: (\w{3} +\d+ [\d:]{8})(?:\.\d+)? (\d{4}) GMT$", text, re.MULTILINE)
     if time is None:
         status = re.search(r"^Status: (.*)$", text, re.MULTILINE)
@@ -73,11 +73,11 @@ def verify(response: bytes, data: bytes, authorities: Path) -> datetime:
     """
     time = time_of(response)
     valid = ("-CAfile", str(authorities), "-attime", str(int(time.timestamp())))
-    _openssl("-verify", "-digest", sha256(data), "-in", "/dev/stdin", *valid, stdin=response)
+    _run_openssl_ts("-verify", "-digest", sha256(data), "-in", "/dev/stdin", *valid, stdin=response)
     return time
 
 
-def _openssl(*arguments: str, stdin: bytes = b"") -> bytes:
+def _run_openssl_ts(*arguments: str, stdin: bytes = b"") -> bytes:
     """Return the output of `openssl ts`."""
     try:
         return subprocess.run(["openssl", "ts", *arguments], input=stdin, capture_output=True, check=True).stdout

@@ -47,33 +47,33 @@ def create(
     `status` asks the cluster for that page. Chapters about a role that no host has are left out; returns a note
     for each. Raises ParameterError if there is no notebook, or one cannot be read or belongs to another user.
     """
-    paths = sorted(_notebooks(notebooks))
+    paths = sorted(_list_notebooks(notebooks))
     if not paths:
         hint = "run `runbook init`, or name them with --notebooks"
         raise ParameterError.of(notebooks, "", "no notebooks found", hint)
     own.refuse_foreign(notebooks, [notebooks / "operations", *paths])
     notes = []
     for path in paths:
-        notebook = _read(path)
+        notebook = _read_notebook(path)
         if missing := [role for role in needs(notebook) if not site.having(role)]:
             notes.append(f"{path.name} is left out: no host has the role {missing[0]}")
             continue
         values = {"site_file": str(site.file.absolute()), "mode": str(mode)}
         if reason and not Notebook(path).has_own_reason:
             values["reason"] = reason
-        _prepare(notebook, values)
-        _write(directory / path.relative_to(notebooks), notebook)
+        _prepare_notebook(notebook, values)
+        _write_notebook(directory / path.relative_to(notebooks), notebook)
     panel = status(site.file) if status else None
-    _write(directory / START, _start_page(site, mode, directory, panel))
+    _write_notebook(directory / START, _build_start_page(site, mode, directory, panel))
     return notes
 
 
 def remove_unused(notebooks: Path, directory: Path) -> None:
     """Remove the copies in which no cell was run or edited, so that the record has only notebooks that were used."""
-    for path in _notebooks(notebooks):
+    for path in _list_notebooks(notebooks):
         copy = directory / path.relative_to(notebooks)
         with contextlib.suppress(ParameterError):  # a damaged notebook is evidence as well
-            if copy.is_file() and not _is_used(_read(copy), _read(path)):
+            if copy.is_file() and not _is_used(_read_notebook(copy), _read_notebook(path)):
                 copy.unlink()
     operations = directory / "operations"
     if operations.is_dir() and not any(operations.iterdir()):
@@ -84,7 +84,7 @@ def mask_commands(directory: Path) -> None:
     """Mask the secrets in the notebooks that JupyterLab has saved as they were typed."""
     for path in directory.rglob("*.ipynb"):
         with contextlib.suppress(ParameterError):  # a damaged notebook stays as it is
-            files.replace(path, serialize(_read(path)))
+            files.replace(path, serialize(_read_notebook(path)))
 
 
 def is_unused(directory: Path) -> bool:
@@ -94,13 +94,13 @@ def is_unused(directory: Path) -> bool:
     return set(viewing.list_own_files(directory)) <= {journal.NAME, START}
 
 
-def _notebooks(directory: Path) -> Iterator[Path]:
+def _list_notebooks(directory: Path) -> Iterator[Path]:
     """Yield the notebooks of one language: those in other subdirectories are translations."""
     yield from (path for path in directory.glob("*.ipynb") if path.stem != "fleet")  # it is not about one site
     yield from directory.glob("operations/*.ipynb")
 
 
-def _read(path: Path) -> NotebookNode:
+def _read_notebook(path: Path) -> NotebookNode:
     try:
         notebook: NotebookNode = nbformat.read(path, as_version=4)
     except (OSError, ValueError, nbformat.ValidationError, nbformat.reader.NotJSONError) as error:
@@ -108,12 +108,13 @@ def _read(path: Path) -> NotebookNode:
     return notebook
 
 
-def _write(path: Path, notebook: NotebookNode) -> None:
+def _write_notebook(path: Path, notebook: NotebookNode) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     files.create(path, f"{nbformat.writes(notebook)}\n".encode())
 
 
-def _prepare(notebook: NotebookNode, values: Mapping[str, Any]) -> None:
+def _prepare_notebook(notebook: NotebookNode, values: Mapping[str, Any]) -> None:
+    """Clear the notebook's outputs, and set `values` in its parameters cell."""
     for cell in notebook.cells:
         if cell.cell_type == "code":
             cell.outputs, cell.execution_count = [], None
@@ -130,19 +131,19 @@ def _is_used(copy: NotebookNode, original: NotebookNode) -> bool:
     return any(cell.get("execution_count") for cell in copy.cells) or texts(copy) != texts(original)
 
 
-def _outputs(shown: StatusPanel | WorkspaceState | None) -> list[NotebookNode]:
+def _build_outputs(shown: StatusPanel | WorkspaceState | None) -> list[NotebookNode]:
     if shown is None:
         return []
     return [new_output("display_data", data={"text/html": shown._repr_html_(), "text/plain": repr(shown)})]
 
 
-def _start_page(site: Site, mode: str, directory: Path, status: StatusPanel | None) -> NotebookNode:
+def _build_start_page(site: Site, mode: str, directory: Path, status: StatusPanel | None) -> NotebookNode:
     """Return the start page. Its cells have their first outputs already, because JupyterLab runs none by itself."""
     page: NotebookNode = new_notebook(
         cells=[
             new_markdown_cell(f"# {site.name}\n\n{_INTRODUCTION.read_text('utf-8')}", id="title"),
-            new_code_cell(_STATUS.format(file=str(site.file.absolute())), id="status", outputs=_outputs(status)),
-            new_code_cell(_STATE, id="state", outputs=_outputs(chapters(directory))),
+            new_code_cell(_STATUS.format(file=str(site.file.absolute())), id="status", outputs=_build_outputs(status)),
+            new_code_cell(_STATE, id="state", outputs=_build_outputs(chapters(directory))),
             new_markdown_cell(_TEXT.format(file=site.file, mode=mode), id="text"),
         ],
         metadata={"kernelspec": {"name": KERNEL, "display_name": "Python 3", "language": "python"}},

@@ -33,29 +33,33 @@ def install(units: Sequence[Path], show: Callable[[str], None]) -> None:
     """
     written = [path for path in units if path.exists()]
     installed = [UNITS / path.name for path in units if os.path.lexists(UNITS / path.name)]
-    own = set().union(*map(_origin, written))
+    own = set().union(*map(_read_origin, written))
     for path in installed:
-        origin = _origin(path)
+        origin = _read_origin(path)
         if not origin or not origin <= own:
             hint = "give this site another `name`; if that unit is obsolete, disable its timer and remove both"
             raise RunbookError(f"{path}: is masked, or was not written for this directory and parameter file", hint)
     names = {path.name for path in written}
     commands = []
     if outdated := [path for path in installed if path.name not in names]:
-        commands += [["systemctl", verb, timer] for timer in _timers(outdated) for verb in ("stop", "disable")]
+        commands += [
+            ["systemctl", verb, timer] for timer in _list_timer_names(outdated) for verb in ("stop", "disable")
+        ]
         commands.append(["rm", *map(str, outdated)])
     commands.append(["install", "-m", "644", "-t", str(UNITS), "--", *map(str, written)])
     commands.append(["systemctl", "daemon-reload"])
-    commands += [["systemctl", "--quiet", verb, *_timers(written)] for verb in ("enable", "start")]  # 219 has no --now
+    commands += [
+        ["systemctl", "--quiet", verb, *_list_timer_names(written)] for verb in ("enable", "start")
+    ]  # 219 has no --now
     for command in commands:
         _run_as_root(command, show)
 
 
-def _timers(units: Sequence[Path]) -> list[str]:
+def _list_timer_names(units: Sequence[Path]) -> list[str]:
     return [path.name for path in units if path.suffix == ".timer"]
 
 
-def _origin(unit: Path) -> set[str]:
+def _read_origin(unit: Path) -> set[str]:
     """Return the parts of a unit that name its writer, its working directory and its parameter file."""
     try:
         text = unit.read_text(encoding="utf-8", errors="replace")
@@ -65,6 +69,7 @@ def _origin(unit: Path) -> set[str]:
 
 
 def _run_as_root(command: list[str], show: Callable[[str], None]) -> None:
+    """Show a command and run it on this machine, with sudo unless root. Raises RunbookError if it fails."""
     if os.geteuid() != 0:
         command = ["sudo", *command]
     show(f"+ {shlex.join(command)}")

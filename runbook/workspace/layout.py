@@ -31,7 +31,7 @@ ONCE = "README.md"
 """Written only if it is missing, like `.gitignore`: both belong to the user."""
 GITIGNORE = "/outputs/*\n!/outputs/README.md\n/timers/\n*.secrets/\n.ipynb_checkpoints/\n__pycache__/\n"
 MEMBERS = 3
-"""The number of hosts with ZooKeeper, a master and Marathon, as in the document. Further hosts are only slaves."""
+"""The number of hosts with ZooKeeper, a master and Marathon, as in the 2016 guide. Further hosts are only slaves."""
 
 
 def create(
@@ -83,27 +83,27 @@ def upgrade(directory: Path) -> list[str]:
     If a file that the user changed has a newer version, the user's copy is renamed to `changed-NAME`; otherwise it is
     left alone. Parameter files of the user and records are never touched.
     """
-    installed = _installed(directory)
+    installed = _read_installed_hashes(directory)
     notes, hashes = [], {}
-    for source in _sources():
+    for source in _list_source_files():
         name = source.relative_to(FILES).as_posix()
-        content, target = _content(source), directory / name
+        content, target = _read_for_install(source), directory / name
         hashes[name] = sha256(content)
         if target.exists():
             current = sha256(target.read_bytes())
             if current == hashes[name] or installed.get(name) == hashes[name]:
                 continue
             if current != installed.get(name):
-                kept = _free(target)
+                kept = _find_free_name(target)
                 target.rename(kept)
                 notes.append(f"{target}: you changed this file; your version is {kept.name}")
-        _write(target, content)
+        _write_file(target, content)
     for name, content in ((ONCE, (FILES / ONCE).read_bytes()), (".gitignore", GITIGNORE.encode())):
         if not (directory / name).exists():
-            _write(directory / name, content)
-    _write(directory / "parameters" / editor_schema.NAME, editor_schema.SOURCE.read_bytes())
+            _write_file(directory / name, content)
+    _write_file(directory / "parameters" / editor_schema.NAME, editor_schema.SOURCE.read_bytes())
     manifest = {"version": __version__, "files": hashes}
-    _write(directory / MANIFEST, f"{json.dumps(manifest, indent=2)}\n".encode())
+    _write_file(directory / MANIFEST, f"{json.dumps(manifest, indent=2)}\n".encode())
     return notes
 
 
@@ -111,7 +111,10 @@ def is_example(path: Path) -> bool:
     """Return whether a file is the example of a parameter file as `init` has installed it. Raises RunbookError."""
     if path.name != Path(EXAMPLE).name or not path.is_file():
         return False
-    versions = (sha256(_content(FILES / EXAMPLE)), _installed(path.absolute().parent.parent).get(EXAMPLE))
+    versions = (
+        sha256(_read_for_install(FILES / EXAMPLE)),
+        _read_installed_hashes(path.absolute().parent.parent).get(EXAMPLE),
+    )
     return sha256(path.read_bytes()) in versions
 
 
@@ -122,7 +125,7 @@ def parameters(
     openssh = read_config(config) if config else None
     configured = openssh.user_of(text.rpartition("=")[2] for text in hosts) if openssh else None
     environment = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True, autoescape=False)
-    environment.filters["yaml"] = _scalar
+    environment.filters["yaml"] = _format_yaml_scalar
     template = environment.from_string((Path(__file__).parent / "site.yml.j2").read_text(encoding="utf-8"))
     return editor_schema.COMMENT + template.render(
         name=name,
@@ -130,13 +133,17 @@ def parameters(
         user=user or (None if configured else "root"),
         sudo=(user or configured or "root") != "root",
         known_hosts=known_hosts,
-        hosts=list(_hosts(hosts, openssh)),
+        hosts=list(_assign_roles(hosts, openssh)),
         single=len(hosts) < MEMBERS,
-        uploads=_uploads((FILES / EXAMPLE).read_text(encoding="utf-8")),
+        uploads=_extract_upload_sections((FILES / EXAMPLE).read_text(encoding="utf-8")),
     )
 
 
-def _hosts(given: Sequence[str], openssh: SshConfig | None) -> Iterator[dict[str, Any]]:
+def _assign_roles(given: Sequence[str], openssh: SshConfig | None) -> Iterator[dict[str, Any]]:
+    """Yield each host's name, address, alias and roles for a new parameter file.
+
+    All are slaves. The first `MEMBERS`, or one if there are fewer, are members too. The first has the registry.
+    """
     members = MEMBERS if len(given) >= MEMBERS else 1
     for position, text in enumerate(given, 1):
         name, _, typed = text.rpartition("=")
@@ -144,10 +151,10 @@ def _hosts(given: Sequence[str], openssh: SshConfig | None) -> Iterator[dict[str
         roles: list[Role] = ["zookeeper", "mesos_master", "marathon"] if position <= members else []
         roles += ["mesos_slave", "docker"]
         roles += ["registry", "registry_web"] if position == 1 else []
-        yield {"name": name or _name(typed, position), "address": address, "alias": alias, "roles": roles}
+        yield {"name": name or _derive_host_name(typed, position), "address": address, "alias": alias, "roles": roles}
 
 
-def _name(address: str, position: int) -> str:
+def _derive_host_name(address: str, position: int) -> str:
     """Return a name for a host: the first part of its host name, or its position."""
     try:
         ipaddress.ip_address(address)
@@ -156,7 +163,7 @@ def _name(address: str, position: int) -> str:
     return f"node{position}"
 
 
-def _uploads(example: str) -> str:
+def _extract_upload_sections(example: str) -> str:
     """Return the sections `images` and `artifacts` of the example, with their comments."""
     start = re.search(r"^(#.*\n)+images:", example, re.MULTILINE)
     end = re.search(r"^(#.*\n)+apps:", example, re.MULTILINE)
@@ -165,13 +172,13 @@ def _uploads(example: str) -> str:
     return f"{example[start.start() : end.start()].rstrip()}\n"
 
 
-def _scalar(value: str) -> str:
+def _format_yaml_scalar(value: str) -> str:
     """Return a string as YAML, in quotes if it could be read as something else."""
     plain = re.fullmatch(r"[A-Za-z~/][\w./@~-]*|\d+(\.\d+){3}", value, re.ASCII)
     return value if plain and value.lower() not in ("~", "null", "true", "false") else json.dumps(value)
 
 
-def _sources() -> list[Path]:
+def _list_source_files() -> list[Path]:
     """Return the files that an upgrade replaces. The texts beside translated notebooks are only for translators."""
     directories = (path for path in FILES.iterdir() if path.is_dir())
     paths = (path for directory in directories for path in directory.rglob("*") if path.is_file())
@@ -180,7 +187,7 @@ def _sources() -> list[Path]:
     return sorted(path for path in installed if ".ipynb_checkpoints" not in path.parts)
 
 
-def _content(source: Path) -> bytes:
+def _read_for_install(source: Path) -> bytes:
     """Return a file as it is installed. A working directory has no docs/, so links there become text."""
     content = source.read_bytes()
     if source.suffix != ".md":
@@ -188,7 +195,7 @@ def _content(source: Path) -> bytes:
     return re.sub(rb"\[([^][]+)\]\(\.\./(docs/[^)#]+)[^)]*\)", rb"\1 (`\2` in the repository)", content)
 
 
-def _installed(directory: Path) -> Mapping[str, str]:
+def _read_installed_hashes(directory: Path) -> Mapping[str, str]:
     """Return the SHA-256 of each file as it was installed; none if the directory was not set up by `init`."""
     path = directory / MANIFEST
     try:
@@ -200,13 +207,13 @@ def _installed(directory: Path) -> Mapping[str, str]:
     return files
 
 
-def _free(path: Path) -> Path:
+def _find_free_name(path: Path) -> Path:
     """Return the first free name `changed-NAME`, `changed-2-NAME`, … A rollout does not run notebooks of such names."""
     names = ["changed-", *(f"changed-{number}-" for number in range(2, 1000))]
     return next(kept for name in names if not (kept := path.with_name(f"{name}{path.name}")).exists())
 
 
-def _write(path: Path, content: bytes) -> None:
+def _write_file(path: Path, content: bytes) -> None:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)

@@ -42,17 +42,17 @@ def create_files(public: Mapping[Path, str], private: Mapping[Path, str]) -> Non
                     path.mkdir(mode=0o700)
                     undo.callback(path.rmdir)
                 if not (path / ".gitignore").exists():
-                    _create(path / ".gitignore", "*\n", 0o600, undo)
+                    _create_file(path / ".gitignore", "*\n", 0o600, undo)
             for path, text in private.items():
-                _create(path, text, 0o600, undo)
+                _create_file(path, text, 0o600, undo)
             for path, text in public.items():
-                _create(path, text, 0o666, undo)
+                _create_file(path, text, 0o666, undo)
         except OSError as error:
             raise RunbookError(f"{path}: cannot be written: {error.strerror}", "choose another --to") from error
         undo.pop_all()
 
 
-def _create(path: Path, text: str, mode: int, undo: ExitStack) -> None:
+def _create_file(path: Path, text: str, mode: int, undo: ExitStack) -> None:
     with open(path, "x", encoding="utf-8", opener=partial(os.open, mode=mode)) as file:
         undo.callback(path.unlink)
         file.write(text)

@@ -35,10 +35,10 @@ def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
 
     Raises, before anything is written, ParameterError for a name that is invalid or taken.
     """
-    names = _names(notebooks, name)
+    names = _derive_names(notebooks, name)
     number = max([NUMBERS[0], *(int(notebook.number) + 1 for notebook in notebooks_in(notebooks))])
     if number not in NUMBERS:
-        raise _refusal(f"there is no number after chapter {NUMBERS[-1]}", "give that chapter a lower number")
+        raise _build_name_error(f"there is no number after chapter {NUMBERS[-1]}", "give that chapter a lower number")
     cells = (
         _PARAMETERS,
         f"from {own.__name__}.{name} import {names['kind']}\n\n"
@@ -49,12 +49,12 @@ def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
     )
     heading = f"# {number} · {names['title']}\n\nState what this chapter does, and why."
     path = notebooks / f"{number}_{name}.ipynb"
-    return _write(notebooks, "chapter", {**names, "number": str(number)}, path, heading, cells)
+    return _write_module_and_notebook(notebooks, "chapter", {**names, "number": str(number)}, path, heading, cells)
 
 
 def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
     """Write an operation. Return the paths of its module and its notebook. Raises as `chapter` does."""
-    names = _names(notebooks, name)
+    names = _derive_names(notebooks, name)
     cells = (
         f'{_PARAMETERS}\nhosts: str = ""  # The hosts that get the note.\nnote: str = "hello"  # The text to leave.',
         f"from {own.__name__}.{name} import {names['kind']}\n\n"
@@ -63,19 +63,21 @@ def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
         "operation.finish()",
     )
     heading = f"# {names['title']}\n\nState what this operation does, and how to undo it."
-    return _write(notebooks, "operation", names, notebooks / "operations" / f"{name}.ipynb", heading, cells)
+    return _write_module_and_notebook(
+        notebooks, "operation", names, notebooks / "operations" / f"{name}.ipynb", heading, cells
+    )
 
 
-def _names(notebooks: Path, name: str) -> dict[str, str]:
-    """Return the names of module, class, title and gate."""
+def _derive_names(notebooks: Path, name: str) -> dict[str, str]:
+    """Validate `name`, and return the names of module, class, title and gate. Raises ParameterError."""
     if not notebooks.is_dir():
         raise ParameterError.of(notebooks, "", "no such directory", "run `runbook init`, or name it with --notebooks")
     if not re.fullmatch(r"(?=.{1,40}\Z)[a-z][a-z0-9]*(_[a-z0-9]+)*", name) or keyword.iskeyword(name):
         hint = "use up to 40 of a-z and 0-9, with _ between words, for instance restart_kafka"
-        raise _refusal(f"{shortened(ascii(name))} is not the name of a Python module", hint)
+        raise _build_name_error(f"{shortened(ascii(name))} is not the name of a Python module", hint)
     kind, gate = name.title().replace("_", ""), name.replace("_", "-")
     if _is_taken(kind) or keyword.iskeyword(kind) or {gate, f"change-{gate}"}.intersection(GATES):
-        raise _refusal(f"{name} would get the name of a class or a gate of the runbook", "choose another name")
+        raise _build_name_error(f"{name} would get the name of a class or a gate of the runbook", "choose another name")
     return {"name": name, "kind": kind, "title": name.replace("_", " ").capitalize(), "gate": gate}
 
 
@@ -86,12 +88,13 @@ def _is_taken(kind: str) -> bool:
     return kind in runbook.__all__ and not getattr(runbook, kind).__module__.startswith("runbook.facts.")
 
 
-def _write(
+def _write_module_and_notebook(
     notebooks: Path, template: str, names: Mapping[str, str], path: Path, heading: str, cells: Sequence[str]
 ) -> tuple[Path, Path]:
+    """Write the module from `template`, and the notebook at `path`. Return both paths; refuse if one exists."""
     module = own.beside(notebooks) / f"{names['name']}.py"
     if taken := next((file for file in (module, path) if file.exists()), None):
-        raise _refusal(f"{taken} exists", "choose another name")
+        raise _build_name_error(f"{taken} exists", "choose another name")
     source = jinja2.Template(
         (TEMPLATES / f"{template}.py.j2").read_text("utf-8"),
         undefined=jinja2.StrictUndefined,
@@ -113,5 +116,5 @@ def _write(
     return module, path
 
 
-def _refusal(message: str, hint: str) -> ParameterError:
+def _build_name_error(message: str, hint: str) -> ParameterError:
     return ParameterError.of(COMMAND_LINE, "NAME", message, hint)

@@ -87,10 +87,10 @@ def serve(
                     f"The record is {directory}. Ctrl-C ends JupyterLab and closes it.",
                 )
                 server.io_loop.add_callback(show, "\n".join(lines))  # after the callback that listens on the port
-                with _ended_by_signals(server):
+                with _stop_on_signals(server):
                     server.start()
     finally:
-        closed = _close(recording, originals)
+        closed = _close_record(recording, originals)
     return closed
 
 
@@ -107,7 +107,7 @@ def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) ->
 
 
 @contextmanager
-def _ended_by_signals(server: Any) -> Iterator[None]:
+def _stop_on_signals(server: Any) -> Iterator[None]:
     """End the server at the first signal. Its shutdown waits for each chapter in mode `apply`, until a second one."""
     from runbook.rollout.kernels.provisioner import WaitingProvisioner  # a chapter need not load jupyter_client
 
@@ -115,6 +115,7 @@ def _ended_by_signals(server: Any) -> Iterator[None]:
     applying: list[WaitingProvisioner] = []
 
     def end(number: int, frame: FrameType | None) -> None:
+        """Stop the server at the first signal. At a further one, kill the kernels that were applying."""
         nonlocal first_at
         if first_at is None:
             first_at = time.monotonic()
@@ -137,8 +138,8 @@ def _ended_by_signals(server: Any) -> Iterator[None]:
         signals.handle(signal.SIG_IGN)
 
 
-def _close(recording: Recording, originals: Path) -> Path | None:
-    """Close the record, without the copies that were not used. Remove it if nothing was done."""
+def _close_record(recording: Recording, originals: Path) -> Path | None:
+    """Close the record without its unused copies, and return it. If nothing was done, delete it and return None."""
     directory = recording.directory
     working_copies = directory / WORKING_COPIES
     copies.remove_unused(originals, working_copies)

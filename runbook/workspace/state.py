@@ -145,26 +145,31 @@ class WorkspaceState:
         """
         opened = self.history.opened
         hosts = "".join(
-            _row(html.escape(host["name"]), html.escape(host["address"]), html.escape(", ".join(host["roles"])))
+            _render_row(html.escape(host["name"]), html.escape(host["address"]), html.escape(", ".join(host["roles"])))
             for host in opened["parameters"]["hosts"]
         )
         chapters = "".join(
-            _row(_anchor(chapter.path.name, chapter.title), _badge(status), html.escape(how), html.escape(failure))
+            _render_row(
+                _render_link(chapter.path.name, chapter.title),
+                _render_badge(status),
+                html.escape(how),
+                html.escape(failure),
+            )
             for chapter, status, how, failure in self.rows()
         )
         chapter, action = self.next
-        step = f"<b>{chapter.lead_in}: {_anchor(chapter.path.name, chapter.title)}</b><br>" if chapter else ""
+        step = f"<b>{chapter.lead_in}: {_render_link(chapter.path.name, chapter.title)}</b><br>" if chapter else ""
         operations = [
-            _anchor(path.relative_to(self.directory).as_posix(), path.stem.replace("_", " "))
+            _render_link(path.relative_to(self.directory).as_posix(), path.stem.replace("_", " "))
             for path in sorted(self.directory.glob("operations/*.ipynb"))
         ]
         others = f"<p>At any time: {', '.join(operations)}</p>" if operations else ""
         return (
             f'<div class="runbook-workspace mathjax_ignore"><p style="border-left:4px solid {Tone.GOOD.colour};'
             f'padding:.4em .8em;background:{Tone.GOOD.tint}">{step}{html.escape(action)}</p>'
-            f"<table>{_head('chapter', 'in this record', 'last run', '')}<tbody>{chapters}</tbody></table>"
+            f"<table>{_render_head('chapter', 'in this record', 'last run', '')}<tbody>{chapters}</tbody></table>"
             f"{others}"
-            f"<table>{_head('host', 'address', 'roles')}<tbody>{hosts}</tbody></table></div>"
+            f"<table>{_render_head('host', 'address', 'roles')}<tbody>{hosts}</tbody></table></div>"
         )
 
 
@@ -182,7 +187,9 @@ class StatusPanel:
         return "\n".join([self.caption, *(": ".join(row) for row in self.rows)])
 
     def _repr_html_(self) -> str:
-        rows = "".join(_row(html.escape(part), _badge(state), html.escape(text)) for part, state, text in self.rows)
+        rows = "".join(
+            _render_row(html.escape(part), _render_badge(state), html.escape(text)) for part, state, text in self.rows
+        )
         return f'<div class="mathjax_ignore"><p>{html.escape(self.caption)}</p><table>{rows}</table></div>'
 
 
@@ -230,20 +237,20 @@ def shipped_sections(kind: str, number: str) -> tuple[str, ...]:
     return next(map(outline.sections_of, find_notebooks(FILES / "notebooks", kind, number)), ())
 
 
-def _anchor(path: str, text: str) -> str:
+def _render_link(path: str, text: str) -> str:
     return f'<a href="{html.escape(path)}">{html.escape(text)}</a>'
 
 
-def _head(*titles: str) -> str:
-    return f"<thead>{_row(*titles, tag='th')}</thead>"
+def _render_head(*titles: str) -> str:
+    return f"<thead>{_render_row(*titles, tag='th')}</thead>"
 
 
-def _row(*cells: str, tag: str = "td") -> str:
+def _render_row(*cells: str, tag: str = "td") -> str:
     joined = "".join(f'<{tag} style="text-align:left">{cell}</{tag}>' for cell in cells)
     return f"<tr>{joined}</tr>"
 
 
-def _badge(status: str) -> str:
+def _render_badge(status: str) -> str:
     mark = UNFINISHED if status == NOT_FINISHED else mark_of(status)
     style = f"background:{mark.tone.tint};padding:.1em .5em;border-radius:3px;white-space:nowrap"
     return f'<span style="{style}">{mark.symbol} {status}</span>'

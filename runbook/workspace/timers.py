@@ -95,17 +95,17 @@ def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list
     values = {
         "name": site.name,
         "user": pwd.getpwuid(os.geteuid()).pw_name,
-        "directory": _plain(directory),
-        "python": _plain(sys.executable),
-        "site": _plain(site_file),
+        "directory": _validate_unit_path(directory),
+        "python": _validate_unit_path(sys.executable),
+        "site": _validate_unit_path(site_file),
     }
-    left_out = _left_out(site)
+    left_out = _explain_omitted_jobs(site)
     contents = {saved_command(directory, site_file): (site.notify or "").encode()}
     if test_alarm:
         contents[alarm_request(directory, site_file)] = b""
     lines, after = [], ["network-online.target"]
     for job in JOBS:
-        unit = _unit(site, job)
+        unit = _format_unit_name(site, job)
         if job.name in left_out:
             lines.append(f"warning: no timer for the {job.name}: {left_out[job.name]}")
             continue
@@ -116,13 +116,18 @@ def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list
             contents[directory / DIRECTORY / name] = text.encode()
         lines.append(f"{DIRECTORY}/{unit}.timer: {job.calendar}: runbook {job.command.format(site=site_file)}")
         after.append(f"{unit}.service")
-    lines += (f"warning: {text}" for text in _warnings(site))
-    outdated = [f"{_unit(site, job)}.{kind}" for job in JOBS if job.name in left_out for kind in ("service", "timer")]
-    _replace(directory / DIRECTORY, contents, outdated)
+    lines += (f"warning: {text}" for text in _list_warnings(site))
+    outdated = [
+        f"{_format_unit_name(site, job)}.{kind}"
+        for job in JOBS
+        if job.name in left_out
+        for kind in ("service", "timer")
+    ]
+    _replace_files(directory / DIRECTORY, contents, outdated)
     return lines
 
 
-def _replace(directory: Path, contents: Mapping[Path, bytes], outdated: Sequence[str]) -> None:
+def _replace_files(directory: Path, contents: Mapping[Path, bytes], outdated: Sequence[str]) -> None:
     """Write all files or none, and remove those with the `outdated` names."""
     hint = "free disk space or correct the permissions"
     try:
@@ -152,12 +157,20 @@ def alarm_request(directory: Path, site_file: Path) -> Path:
 
 def unit_files(directory: Path, site: Site) -> list[Path]:
     """Return the paths of all units that a site can have."""
-    return [directory / DIRECTORY / f"{_unit(site, job)}.{kind}" for job in JOBS for kind in ("service", "timer")]
+    return [
+        directory / DIRECTORY / f"{_format_unit_name(site, job)}.{kind}"
+        for job in JOBS
+        for kind in ("service", "timer")
+    ]
 
 
 def first_units(site: Site) -> list[str]:
     """Return the services that make a backup now, and prove it if they can."""
-    return [_unit(site, job) for job in JOBS if job.name in {"backup", "proof"} - _left_out(site).keys()]
+    return [
+        _format_unit_name(site, job)
+        for job in JOBS
+        if job.name in {"backup", "proof"} - _explain_omitted_jobs(site).keys()
+    ]
 
 
 def objection_to_notify(command: str, directory: Path) -> tuple[str, str] | None:
@@ -181,7 +194,7 @@ def objection_to_notify(command: str, directory: Path) -> tuple[str, str] | None
     return f"a timer cannot run {program}, so no alarm would be sent", hint
 
 
-def _notify_of_units(site: Site) -> str | None:
+def _find_notify_command(site: Site) -> str | None:
     """Return the notification that a unit finds. It lacks the variables that move the operator's settings."""
     if site.notify or settings.path() != Path.home() / ".config/runbook/settings.yml":
         return site.notify
@@ -190,7 +203,7 @@ def _notify_of_units(site: Site) -> str | None:
 
 def _require_notify(site: Site, directory: Path, is_needed: bool) -> None:
     """Raise ParameterError if a unit cannot run the notification, or if there is none and it `is_needed`."""
-    command = _notify_of_units(site)
+    command = _find_notify_command(site)
     if not command and is_needed:
         raise ParameterError([site.problem("notify", "a test alarm needs it", "write notify: mailto:ADDRESS")])
     if command and (objection := objection_to_notify(command, directory)):
@@ -199,11 +212,11 @@ def _require_notify(site: Site, directory: Path, is_needed: bool) -> None:
         raise ParameterError.of(settings.path(), "notify", *objection)
 
 
-def _unit(site: Site, job: TimedJob) -> str:
+def _format_unit_name(site: Site, job: TimedJob) -> str:
     return f"runbook-{site.name}-{job.name}"
 
 
-def _plain(path: str | Path) -> str:
+def _validate_unit_path(path: str | Path) -> str:
     """Return an absolute path that means the same in every directive and version of systemd. Raises RunbookError."""
     text = os.path.abspath(path)
     if special := re.search(r"[^\w/.+@:,=~-]", text):
@@ -233,7 +246,7 @@ def _require_backups(site: Site) -> None:
         raise ParameterError(problems)
 
 
-def _left_out(site: Site) -> dict[str, str]:
+def _explain_omitted_jobs(site: Site) -> dict[str, str]:
     """Return the reason for each job that the site's parameters do not allow."""
     reasons = {}
     if site.backups.identity is None:
@@ -243,18 +256,18 @@ def _left_out(site: Site) -> dict[str, str]:
     return reasons
 
 
-def _other_sites(site: Site) -> list[str]:
+def _list_other_sites(site: Site) -> list[str]:
     """Return the names of the sites that share its store."""
     assert site.backups.store is not None
     matches = map(BACKUP_NAME.fullmatch, StoreDirectory(site.backups.store).ids())
     return sorted({match["site"] for match in matches if match} - {site.name})
 
 
-def _warnings(site: Site) -> Iterator[str]:
-    """Yield what works in the operator's terminal, and will not in a unit."""
-    if not _notify_of_units(site):
+def _list_warnings(site: Site) -> Iterator[str]:
+    """Yield a warning for each setting that will fail or send no alarm under a timer."""
+    if not _find_notify_command(site):
         yield "failures send no notification: set `notify` in the parameters"
-    if others := _other_sites(site):
+    if others := _list_other_sites(site):
         yield (
             f"the store also has backups of {', '.join(others)}, and a backup or prune fails while another one runs: "
             "give the timers of each site times of their own"

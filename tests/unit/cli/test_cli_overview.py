@@ -34,5 +34,5 @@ def test_it_names_every_command_and_operation() -> None:
 
 def test_the_command_of_a_plugin_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     plugin = EntryPoint("countersign", "runbook.cli.approve:approve", "runbook.commands")
-    monkeypatch.setattr(cli, "_plugins", lambda: EntryPoints([plugin]))
+    monkeypatch.setattr(cli, "_find_plugins", lambda: EntryPoints([plugin]))
     assert "Plugins:\n  countersign             Approve a gate as the second person.\n" in help_text()

@@ -27,7 +27,7 @@ def requirement(origin: dict[str, object]) -> str:
 def test_command_without_the_lab_prints_how_to_install_it(
     monkeypatch: pytest.MonkeyPatch, arguments: list[str]
 ) -> None:
-    monkeypatch.setattr(cli, "_plugins", EntryPoints)
+    monkeypatch.setattr(cli, "_find_plugins", EntryPoints)
     result = CliRunner().invoke(cli.main, ["lab", *arguments])
     assert result.exit_code == 1
     assert re.search("the lab is not installed\n.*-m pip install .*rehearsal", result.output)

@@ -239,7 +239,7 @@ def test_the_unit_of_the_backup_sends_the_test_alarm_until_it_succeeds(monkeypat
         (arguments,) = re.findall(r"cli\.unattended (.*)", units()[f"{job}.service"])
         return CliRunner().invoke(unattended_command, arguments, catch_exceptions=False).exit_code
 
-    monkeypatch.setattr("runbook.cli.unattended._run", lambda _: (0, ""))
+    monkeypatch.setattr("runbook.cli.unattended._run_command", lambda _: (0, ""))
     state(notify="false")
     init("--test-alarm")
     assert (run("prune"), run("backup")) == (0, 1)
