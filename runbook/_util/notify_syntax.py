@@ -36,7 +36,7 @@ def find_fault(notify: str) -> str:
         split(notify)
     except ValueError as error:
         return str(error)
-    return "an address is run as a command" if lacks_mailto(notify) else ""
+    return "a mail address without mailto: would be run as a command" if lacks_mailto(notify) else ""
 
 
 def lacks_mailto(notify: str) -> bool:

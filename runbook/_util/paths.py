@@ -133,7 +133,7 @@ def _detect_other_notation(text: str, hint: str) -> NotLocal | None:
     if url := re.match(r"[\w+.:-]+://", unicodedata.normalize("NFKC", text)):
         return NotLocal(f"{url[0]}… is a URL, not a path", hint)
     if re.match(r"(?:[A-Za-z]:|\\|\.\.?)\\", text):
-        return NotLocal("this is a path of Windows", hint)
+        return NotLocal("this is a Windows path", hint)
     if (share := re.match(r"/(/[^/]+)/", text)) and not os.path.exists(share[1]):
         return NotLocal("//HOST/… names a share of another machine", hint)
     first = text.partition("/")[0]

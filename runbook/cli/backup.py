@@ -239,7 +239,9 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
         for name, problem in errors.items():
             echo(f"{name}: {problem.message}")
     if not (errors or has_complete):
-        raise BackupError("no complete backup was found", "make one; what a partial one holds can be restored")
+        raise BackupError(
+            "no complete backup was found", "make a new backup; the contents of a partial backup can still be restored"
+        )
     ctx.exit(1 if errors else 0)
 
 

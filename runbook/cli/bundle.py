@@ -202,7 +202,7 @@ def bundle_unpack(
 
     is_store = (source / MARKER).exists()
     if not is_store and (backup or identities):
-        raise click.UsageError("--backup and --identity are for a directory of backups")
+        raise click.UsageError("--backup and --identity apply only to a directory of backups")
     with showing_progress():
         opened = (
             SoftwareBundle.of(_find_backup(source, backup, identities)) if is_store else SoftwareBundle.open(source)

@@ -84,7 +84,7 @@ def missed_backup(site: Site, now: datetime) -> str:
         return claim
     parts = [kind.name for kind in applicable(site, BackupSelection(data=site.backups.data))]
     if lacking := [part for part in parts if not any(item.health(part).is_usable for item in recent)]:
-        return f"{claim} has {', '.join(lacking)}"
+        return f"{claim} has a usable copy of {', '.join(lacking)}"
     return ""
 
 

@@ -179,7 +179,7 @@ def _write_timers(directory: Path, site_file: Path, install: bool, test_alarm: b
     if flags := _format_given_flags(
         click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}
     ):
-        raise click.UsageError(f"--timers takes all from SITE: remove {flags}")
+        raise click.UsageError(f"--timers takes all settings from SITE: remove {flags}")
     if install:
         installing.require_systemd()
     for line in timers.write(directory, site_file, test_alarm=test_alarm):

@@ -91,7 +91,7 @@ def security_of(access: FleetAccess, option: str = "--scheduler") -> Security:
             raise refusal(unused[0], f"no effect with {address}", hint)
         return Security(require_encryption=False)
     if missing := [name for name, path in given.items() if not os.path.isfile(path)]:
-        problem = f"{given[missing[0]]} is no file" if given[missing[0]] else f"needed for {address}"
+        problem = f"{given[missing[0]]} is not a file" if given[missing[0]] else f"needed for {address}"
         raise refusal(missing[0], problem, "name a PEM file")
     try:
         ssl.create_default_context(cafile=access.tls_ca).load_cert_chain(access.tls_cert, access.tls_key, password="")

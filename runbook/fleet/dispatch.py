@@ -261,7 +261,9 @@ class Dispatcher:
         if not answer.sha256:
             return SiteResult.unknown(answer.error) if answer.begun else SiteResult.refused(answer.error)
         if answer.record not in state.record_names:
-            return SiteResult.unknown(f"the worker reported the record {answer.record!r}, which is not of this run")
+            return SiteResult.unknown(
+                f"the worker reported the record {answer.record!r}, which does not belong to this run"
+            )
         directory = records_of(state.site.name, self._outputs) / answer.record
         try:
             self._receive_record(directory, answer.sha256)

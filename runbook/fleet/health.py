@@ -22,7 +22,11 @@ def status(site: Site) -> SiteResult:
     """Return what `runbook status` finds. Raises SecretError."""
     result = ClusterStatus.ask(site)
     ill = [part for part in result.parts if part.is_unwell]
-    reason = "; ".join(f"{part.part}: {part.summary}" for part in ill) if result.parts else "it has no service to ask"
+    reason = (
+        "; ".join(f"{part.part}: {part.summary}" for part in ill)
+        if result.parts
+        else "the site has no service to query"
+    )
     causes = tuple(f"{part.part}: {part.state}" for part in ill)
     unseen = [f"{part.part}: {part.summary}" for part in result.parts if not part.is_seen]
     limits = (*unseen, *(f"not seen: {gap}" for gap in result.not_seen))

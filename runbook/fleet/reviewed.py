@@ -40,7 +40,9 @@ class FleetPlan:
         """Read a run. Raises ParameterError if it cannot approve an apply, and RecordError."""
         history = run.history()
         if history.order.mode != "plan":
-            raise refusal("--plan", f"{history.name} is no plan", "make one with `runbook fleet plan` or --mode plan")
+            raise refusal(
+                "--plan", f"{history.name} is not a plan", "make one with `runbook fleet plan` or --mode plan"
+            )
         if not history.closed:
             raise refusal("--plan", f"{history.name} has not ended", "wait for it, or resume it")
         if faults := run.faults():
@@ -91,7 +93,7 @@ class FleetPlan:
         """Return why the plan does not cover a site; empty if it does."""
         state = self.history.states.get(site.name)
         if state is None or not state.is_done:
-            cause = f"its outcome there is `{state.outcome}`" if state else "the site is not in it"
+            cause = f"its outcome in that plan is `{state.outcome}`" if state else "the site is not in that plan"
             return f"{self.history.name} does not show its changes: {cause}"
         if site.parameters != state.site.parameters:
             return f"changed since {self.history.name}"

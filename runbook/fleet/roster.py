@@ -134,7 +134,7 @@ class Roster:
         if not isinstance(answer, dict):
             return f"it lacks runbook {self._software}, or cannot start it: {answer!r}"
         if answer.get("installed") != self._software:
-            return f"it has runbook {answer.get('installed')}, and this command {self._software}"
+            return f"it has runbook {answer.get('installed')}, but this command has {self._software}"
         if answer["loaded"] != self._software:
             return "its runbook was updated after it started: restart it"
         if exposed := [bound for bound in answer["listening"] if not is_protected(bound)]:

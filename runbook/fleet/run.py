@@ -127,7 +127,7 @@ def resume(
 def _build_nothing_to_resume_error(history: FleetHistory, left_out: Collection[str]) -> RecordError:
     cause, hint = f"its outcome is {history.outcome}", "start a new run"
     if left_out:
-        cause, hint = f"all sites but {first(sorted(left_out), 5)} have ended well", "remove --skip"
+        cause, hint = f"all sites but {first(sorted(left_out), 5)} have ended without an error", "remove --skip"
     if history.unplanned:
         hint = f"make and apply a new plan for {first(history.unplanned, 5)}, which the plan of this run does not cover"
     return RecordError(f"{history.name}: nothing to resume: {cause}", hint)

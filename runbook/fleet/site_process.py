@@ -105,7 +105,9 @@ class SiteProcess:
                     hint = "put it back, or verify the site and start a new run"
                     raise RecordError(f"{self._record}: removed from the worker", hint)
                 if not is_latest:
-                    raise JobRefused(f"job {self._job.number} is outdated: it or a later one has arrived before")
+                    raise JobRefused(
+                        f"job {self._job.number} is outdated: the worker has already received it or a later job"
+                    )
                 self._start_rollout()
             elif self._close_and_decide_resume() and is_latest:
                 try:
@@ -148,7 +150,7 @@ class SiteProcess:
         own, shared = sites.digests(site, sites.notebooks_of(order), order.parameters_of(expected.name))
         if (own, shared) != (expected.parameters, expected.notebooks):
             what = f"{self._file} or its apps" if own != expected.parameters else "the notebooks or own/"
-            raise JobRefused(f"the worker has another version of {what}", f"update its copy in {Path.cwd()}")
+            raise JobRefused(f"the worker has a different version of {what}", f"update its copy in {Path.cwd()}")
         return site
 
     def _start_rollout(self) -> None:

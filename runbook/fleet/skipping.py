@@ -19,7 +19,11 @@ def validate(skip: Collection[str], names: Collection[str], done: Collection[str
     for name in skip:
         require_site("--skip", name, names)
         if name in done:
-            raise refusal("--skip", f"no effect, because {name} has ended well in this run", f"remove --skip {name}")
+            raise refusal(
+                "--skip",
+                f"no effect, because {name} has already ended without an error in this run",
+                f"remove --skip {name}",
+            )
     if set(skip) == set(names):
         raise refusal("--skip", "no site is left", "leave out fewer sites")
 

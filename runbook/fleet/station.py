@@ -80,9 +80,7 @@ class Station:
         `waiting` is called regularly with the chapter that runs. Raises RunbookError if there is no answer.
         """
         if job.station != self.name:
-            raise RunbookError(
-                "the job reached another worker than the one that it was for, or its outputs were deleted"
-            )
+            raise RunbookError("the job reached the wrong worker, or the worker's outputs were deleted")
         entries = journal.Tail(job.record_in(self.outputs) / journal.NAME)
         reading, writing = os.pipe()
         with open(reading, "rb") as pipe:
@@ -179,7 +177,7 @@ def carry_out(encoded: bytes) -> bytes:
     def waiting(chapter: str) -> None:
         nonlocal announced
         if worker.status in (Status.closing, Status.closed):
-            raise RunbookError("the worker closes")
+            raise RunbookError("the worker is shutting down")
         if chapter != announced:
             worker.log_event(job.run, [job.site.name, announced := chapter])
 

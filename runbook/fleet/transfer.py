@@ -49,7 +49,7 @@ class RecordStore:
             self._files, self._root = fsspec.core.url_to_fs(url, use_listings_cache=False)
         except ImportError as error:
             hint = install_hint("s3fs") if url.startswith("s3") else "install the package that it needs"
-            raise refusal("--store", f"{url} needs a further package: {error}", hint) from None
+            raise refusal("--store", f"{url} needs a package that is not installed: {error}", hint) from None
         except ValueError as error:
             raise refusal("--store", str(error), "name a directory, or s3://BUCKET/PREFIX") from None
 
@@ -201,7 +201,7 @@ def _unpack_record(file: IO[bytes], directory: Path) -> None:
             name = PurePosixPath(member.name)
             is_inside = not name.is_absolute() and ".." not in name.parts
             if not (is_inside and member.isreg() and member.size <= files.LARGEST_HASHED):
-                raise RecordError(f"the archive of {directory.name} has {member.name!r}, which no record has")
+                raise RecordError(f"the archive of {directory.name} contains the unexpected file {member.name!r}")
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             content = archive.extractfile(member)
             assert content is not None

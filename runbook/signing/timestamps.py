@@ -42,7 +42,7 @@ def request(url: str, data: bytes) -> bytes:
     time_of(response)
     asked, granted = _read_digest_and_nonce("-query", query), _read_digest_and_nonce("-reply", response)
     if differing := [name for name in asked if asked[name] != granted[name]]:
-        raise SigningError(f"{url}: no timestamp: the answer has another {' and '.join(differing)}", _HINT)
+        raise SigningError(f"{url}: no timestamp: the answer has a different {' and '.join(differing)}", _HINT)
     return bytes(response)
 
 

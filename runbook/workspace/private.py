@@ -24,7 +24,7 @@ def require_private(directory: Path) -> None:
         return
     status = directory.lstat()
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
-        raise RunbookError(f"{directory}: not a directory of yours", "move it away, or choose another --to")
+        raise RunbookError(f"{directory}: not a directory that you own", "move it away, or choose another --to")
     if status.st_mode & 0o077:
         raise RunbookError(f"{directory}: other users have access", f"chmod 700 {shlex.quote(str(directory))}")
 

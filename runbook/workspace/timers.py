@@ -205,7 +205,7 @@ def _require_notify(site: Site, directory: Path, is_needed: bool) -> None:
     """Raise ParameterError if a unit cannot run the notification, or if there is none and it `is_needed`."""
     command = _find_notify_command(site)
     if not command and is_needed:
-        raise ParameterError([site.problem("notify", "a test alarm needs it", "write notify: mailto:ADDRESS")])
+        raise ParameterError([site.problem("notify", "required for --test-alarm", "write notify: mailto:ADDRESS")])
     if command and (objection := objection_to_notify(command, directory)):
         if site.notify:
             raise ParameterError([site.problem("notify", *objection)])
@@ -229,10 +229,10 @@ def _require_backups(site: Site) -> None:
     """Raise ParameterError unless a backup needs no option, and its keys can be used."""
     stated, problems = site.backups, []
     if stated.store is None:
-        problems.append(site.problem("backups.store", "a timer needs it", "name the directory of the backups"))
+        problems.append(site.problem("backups.store", "required for the timers", "name the directory of the backups"))
     if not stated.recipients:
         hint = "list a public key; `age-keygen -o backup.key` prints a new one"
-        problems.append(site.problem("backups.recipients", "a timer needs it", hint))
+        problems.append(site.problem("backups.recipients", "required for the timers", hint))
     try:
         recipients = Recipients.of(stated.recipients)
     except BackupError as error:
@@ -270,7 +270,7 @@ def _list_warnings(site: Site) -> Iterator[str]:
     if others := _list_other_sites(site):
         yield (
             f"the store also has backups of {', '.join(others)}, and a backup or prune fails while another one runs: "
-            "give the timers of each site times of their own"
+            "schedule each site's timers at different times"
         )
     unused = {"apps", "own"}
     if site.mysql.image not in site.images:

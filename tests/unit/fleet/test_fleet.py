@@ -273,7 +273,7 @@ def test_last_is_the_last_run_that_fits(top, monkeypatch):
 
     applied = add("apply", mode="apply")
     add("status")
-    assert f"{applied.directory.name} is no plan" in refusal("--plan", "last")
+    assert f"{applied.directory.name} is not a plan" in refusal("--plan", "last")
     assert "nothing to resume" in refusal("--resume", "last")
     add("plan", mode="plan")
     assert add("operate", mode="plan", operation="drain") == last_plan()
@@ -342,7 +342,7 @@ def test_a_plan_approves_only_sites_that_it_showed_as_they_are(tmp_path):
     with pytest.raises(ParameterError) as refused:
         plan.approve(sites)
     assert [str(problem.file) for problem in refused.value.problems] == ["b", "c", "d"]
-    with pytest.raises(ParameterError, match="is no plan"):
+    with pytest.raises(ParameterError, match="is not a plan"):
         FleetPlan.of(fleet_run(tmp_path, a=OK))
 
 
@@ -432,8 +432,8 @@ def add(name: str, kind: bytes = tarfile.REGTYPE):
         (lambda path: path.write_bytes(path.read_bytes()[:3000]), "ReadError"),
         (Path.unlink, "lacks the record"),
         (add("more"), "added after the record was closed"),
-        (add("../../outside"), "which no record has"),
-        (add("link", tarfile.SYMTYPE), "which no record has"),
+        (add("../../outside"), "contains the unexpected file"),
+        (add("link", tarfile.SYMTYPE), "contains the unexpected file"),
     ],
 )
 def test_a_damaged_record_does_not_get_a_place(top, damage, message):

@@ -195,7 +195,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     sites = home.summary(command)["sites"]
     assert sites["a"]["outcome"] == "ok"
     assert sites["b"]["reason"] == "nothing was done: no worker with the resource south joined within 1 s"
-    assert "the worker has another version of sites/c.yml" in sites["c"]["reason"]
+    assert "the worker has a different version of sites/c.yml" in sites["c"]["reason"]
     assert "not of the form user:password" in sites["d"]["reason"]  # so the worker has read it
     for place in (home.directory / "outputs", home.directory.parent / "store", far.there.directory / "outputs"):
         assert not any(b"a-secret-of" in path.read_bytes() for path in place.rglob("*") if path.is_file())
@@ -204,7 +204,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     assert FleetRun(home.directory / command.directory).faults() == []
 
     status = json.loads(invoke(home, "status", "sites/a.yml", *far.options[:2], *far.tls, "--json", status=1).stdout)
-    assert status["sites"]["a"]["reason"] == "it has no service to ask"
+    assert status["sites"]["a"]["reason"] == "the site has no service to query"
 
 
 @pytest.mark.long(part="variants")

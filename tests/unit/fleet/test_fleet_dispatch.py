@@ -121,7 +121,7 @@ def test_a_worker_that_cannot_be_reached_is_refused_and_the_others_are_used(tmp_
 @pytest.mark.parametrize(
     ("difference", "reason"),
     [
-        ({"installed": "0.1.0 (abc)"}, f"it has runbook 0.1.0 (abc), and this command {SOFTWARE}"),
+        ({"installed": "0.1.0 (abc)"}, f"it has runbook 0.1.0 (abc), but this command has {SOFTWARE}"),
         ({"loaded": "0.1.0 (abc)"}, "its runbook was updated after it started: restart it"),
     ],
 )

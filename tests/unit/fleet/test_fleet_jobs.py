@@ -52,7 +52,7 @@ def test_a_job_that_is_repeated_or_delayed_begins_no_further_attempt(send):
     assert [attempts(send(1)), attempts(send(1)), attempts(send(3, resumes=("died",)))] == [1, 1, 1]
     Path("sites/a.order").unlink()
     assert [attempts(send(number)) for number in (2, 4, 4, 5)] == [1, 2, 2, 2]
-    with pytest.raises(RunbookError, match="reached another worker"):
+    with pytest.raises(RunbookError, match="reached the wrong worker"):
         send(6, station="another")
     assert applied(Path()) == {"a": 1}
 
@@ -77,7 +77,7 @@ def test_a_site_is_not_begun_again_whatever_was_deleted(send):
         answer = send(number)
         assert (answer.begun, f"{name(1)}: removed from the worker" in answer.error) == (True, True)
     shutil.rmtree("outputs")
-    with pytest.raises(RunbookError, match="its outputs were deleted"):
+    with pytest.raises(RunbookError, match="the worker's outputs were deleted"):
         send(4)
     assert applied(Path()) == {"a": 1}
 

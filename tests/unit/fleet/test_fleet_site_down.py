@@ -172,7 +172,7 @@ def test_a_corrected_file_does_not_keep_the_other_sites_from_resuming(operator):
         file.write("ssh: {port: 2222}\n")
     before = operator.read("journal.jsonl")
     assert "add --skip b and start a new run for this site" in operator.run("apply --resume last", 2).output
-    assert "a has ended well" in operator.run("apply --resume last --skip a", 2).output
+    assert "a has already ended without an error" in operator.run("apply --resume last --skip a", 2).output
     assert "has no site 'x'" in operator.run("apply --resume last --skip x", 2).output
     assert operator.read("journal.jsonl") == before
     assert operator.run("apply --resume last --skip b", 1).sent == SITES[2:]

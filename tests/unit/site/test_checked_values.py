@@ -116,7 +116,10 @@ def test_an_empty_notification_is_none() -> None:
 @pytest.mark.parametrize("value", ["ops@example.org", "a@example.org, b@example.org"])
 def test_an_address_without_mailto_is_a_warning(value: str) -> None:
     (warning,) = load(f"notify: {value}").without_effect()
-    assert (warning.field, warning.message) == ("notify", "an address is run as a command, so no alarm is sent")
+    assert (warning.field, warning.message) == (
+        "notify",
+        "a mail address without mailto: would be run as a command, so no alarm is sent",
+    )
 
 
 @pytest.mark.parametrize("value", ["mailto:ops@example.org", "tell ops@example.org", "/opt/a@2/tell", "tell"])

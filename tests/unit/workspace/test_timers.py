@@ -144,8 +144,8 @@ def test_sites_that_would_meet_at_the_lock_of_one_store_are_named() -> None:
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"store": None}, "backups.store: a timer needs it"),
-        ({"recipients": []}, "backups.recipients: a timer needs it"),
+        ({"store": None}, "backups.store: required for the timers"),
+        ({"recipients": []}, "backups.recipients: required for the timers"),
         ({"recipients": ["../key"]}, "not a public key"),
         ({"identity": "../missing"}, "backups.identity: "),
         ({"identity": "../other"}, "backups.identity: this key belongs to none of the recipients"),
@@ -319,8 +319,8 @@ def test_a_missed_night_has_a_notification_beside_that_of_a_standing_finding(day
 @pytest.mark.parametrize(
     ("newer", "ending"),
     [
-        ({"parameters": {}}, "26 hours has software, configuration"),
-        (PARTS | {"software": DEAD}, "26 hours has software"),
+        ({"parameters": {}}, "26 hours has a usable copy of software, configuration"),
+        (PARTS | {"software": DEAD}, "26 hours has a usable copy of software"),
         (PARTS | {"site": "other"}, "26 hours"),
         (PARTS | {"before": "restored"}, "26 hours"),
         (PARTS | {"days": -3}, "26 hours"),
