@@ -281,7 +281,9 @@ def test_record_closes_if_the_answer_of_the_authority_is_cut(
 
 
 @needs_program("openssl")
-@pytest.mark.parametrize(("data", "message"), [(b"other", "another digest and nonce"), (b"data", "another nonce")])
+@pytest.mark.parametrize(
+    ("data", "message"), [(b"other", "a different digest and nonce"), (b"data", "a different nonce")]
+)
 def test_timestamp_for_another_request_is_refused(tmp_path: Path, data: bytes, message: str) -> None:
     with timestamp_authority.serving(tmp_path, replay=True) as url:
         assert timestamps.verify(timestamps.request(url, b"data"), b"data", tmp_path / "ca.pem")
