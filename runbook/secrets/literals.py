@@ -51,13 +51,13 @@ def spans(
     whole = lead + text
     found = [
         (max(start - len(lead), 0), end - len(lead))
-        for span in _suspects(whole, strict)
-        for start, end in _literal(whole, *span)
+        for span in _find_suspect_spans(whole, strict)
+        for start, end in _trim_to_literal(whole, *span)
         if end > len(lead)
     ]
     if lead and found and found[0][0] == 0:
         return [(0, len(text))]  # no shell splits an argument at its blanks
-    found += _in_argument(text, earlier, strict) if earlier is not None else []
+    found += _find_in_argument(text, earlier, strict) if earlier is not None else []
     found += known
     merged: list[Span] = []
     for start, end in sorted(found):
@@ -78,19 +78,23 @@ def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
     return "".join(char if char.isprintable() else " " for char in shown)
 
 
-def _suspects(text: str, strict: bool) -> list[Span]:
+def _find_suspect_spans(text: str, strict: bool) -> list[Span]:
+    """Return the spans that any rule takes for a secret. Unless `strict`, names of mere settings are ignored."""
     found = [match.span(1) for match in (*find_passwords(text), *BY_FORM.finditer(text))]
     found += tokens_in_urls(text)
     if not strict:
-        text = _NAMED.sub(_without_harmless_name, text)
+        text = _NAMED.sub(_hide_harmless_name, text)
     for match in (*_ASSIGNED.finditer(text), *_KEY_OPTION.finditer(text)):
         if _is_secret_field(match[1], match[2].strip("'\"")):
             found.append(match.span(2))
-    return [*found, *_masked_spans(text), *(match.span(1) for match in _AFTER_KEY_NAME.finditer(text))]
+    return [*found, *_find_masked_spans(text), *(match.span(1) for match in _AFTER_KEY_NAME.finditer(text))]
 
 
-def _without_harmless_name(match: re.Match[str]) -> str:
-    """Hide a name such as `--token-ttl` from the rules that go by names. The text keeps its length."""
+def _hide_harmless_name(match: re.Match[str]) -> str:
+    """Return a matched name as x's of the same length if it only names a setting, such as `--token-ttl`.
+
+    The rules that go by names then miss it.
+    """
     whole, name, value = match[1], match[2], match[3].strip("'\"")
     if whole == name and not is_suspect(name):
         return whole
@@ -106,7 +110,7 @@ def _is_secret_field(name: str, value: str) -> bool:
     return name.lower().endswith("key") and is_secret_pair(name, value)
 
 
-def _in_argument(text: str, earlier: Sequence[str], strict: bool) -> list[Span]:
+def _find_in_argument(text: str, earlier: Sequence[str], strict: bool) -> list[Span]:
     """Return the secret of an argument that no shell reads: a blank does not end it, and `$` begins no variable."""
     if (option := _OPTION.fullmatch(text)) and _is_secret_option(option[1], option[2], strict):
         return [option.span(2)]
@@ -116,8 +120,8 @@ def _in_argument(text: str, earlier: Sequence[str], strict: bool) -> list[Span]:
     # `-p` is known only by its program, or by the user before it. The value is the argument, or follows the letter.
     lead = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
     line = lead + text
-    suspects = _suspects(line, strict) if lead else []
-    starts = [start - len(lead) for span in suspects for start, _ in _literal(line, *span)]
+    suspects = _find_suspect_spans(line, strict) if lead else []
+    starts = [start - len(lead) for span in suspects for start, _ in _trim_to_literal(line, *span)]
     return [(start, len(text)) for start in starts if start >= 0 and re.fullmatch("(?:-.|['\"])?", text[:start])]
 
 
@@ -126,7 +130,7 @@ def _is_secret_option(name: str, value: str, strict: bool) -> bool:
     return is_secret(name, value) and not value.startswith("/")  # `--key /etc/tls.key`; `mask` has the rest
 
 
-def _masked_spans(text: str) -> list[Span]:
+def _find_masked_spans(text: str) -> list[Span]:
     """Return the parts that `mask_by_syntax` replaces; the whole text if they cannot be separated from the rest."""
     if (masked := mask_by_syntax(text)) == text:
         return []
@@ -143,8 +147,8 @@ def _masked_spans(text: str) -> list[Span]:
     return found
 
 
-def _literal(text: str, start: int, end: int) -> list[Span]:
-    """Return a suspect part without the shell's punctuation; nothing if it is a variable, a command or a path."""
+def _trim_to_literal(text: str, start: int, end: int) -> list[Span]:
+    """Return the span without quotes and a final `;`, in a list; empty if it is a variable, a command or a path."""
     if (start, end) == (0, len(text)):
         return [(start, end)]
     value = text[start:end].removesuffix(";")

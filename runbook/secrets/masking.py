@@ -48,20 +48,20 @@ def mask(text: str) -> str:
     if len(text) < _SHORT and not may_have_secret(text):  # as most texts
         return redact_cut(text)
     known = mask_by_syntax(text)
-    masked = _by_look(known)
+    masked = _mask_by_look(known)
     return known if masked == known else redact(masked)
 
 
 def mask_by_syntax(text: str) -> str:
-    """Like `mask`, without the last of its ways."""
+    """Return a text masked by known values, structure and names, but not by look or place (ways 1 to 3)."""
     known = redact_cut(text)
-    masked = _by_patterns(known)
+    masked = _mask_by_patterns(known)
     return known if masked == known else redact(masked)  # a mask and its neighbours may spell a known value
 
 
 def has_secret_syntax(text: str) -> bool:
     """Return whether the structure of a text or a name in it marks a secret. Known values make no difference."""
-    return _by_patterns(text) != text
+    return _mask_by_patterns(text) != text
 
 
 def mask_data(data: Any) -> Any:
@@ -70,7 +70,7 @@ def mask_data(data: Any) -> Any:
     >>> mask_data({"env": {"A": "b"}, "args": ["--password", "x"], "labels": [{"key": "API_TOKEN", "value": "x"}]})
     {'env': {'A': '***'}, 'args': ['--password', '***'], 'labels': [{'key': 'API_TOKEN', 'value': '***'}]}
     """
-    return redact_data(_data_by_look(_by_structure(redact_data(data))))
+    return redact_data(_mask_data_by_look(_mask_by_structure(redact_data(data))))
 
 
 def mask_message(text: str) -> str:
@@ -83,7 +83,7 @@ def mask_message(text: str) -> str:
     """
     if len(text) < _SHORT and not may_have_secret(text):
         return redact(text)
-    return redact(_by_look(_block(PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES)))
+    return redact(_mask_by_look(_apply_rules(PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES)))
 
 
 def mask_arguments(text: str) -> str:
@@ -99,76 +99,79 @@ _ENVIRONMENT_NAME = re.compile(r"(?:env|environment|[\w.-]*environment_variables
 _LABELS = ("key", "name")
 
 
-def _by_structure(data: Any) -> Any:
+def _mask_by_structure(data: Any) -> Any:
+    """Return a copy of JSON-like data with its secrets masked by structure and by name."""
     if isinstance(data, str):
-        return _by_patterns(data) if may_have_secret(data) else data
+        return _mask_by_patterns(data) if may_have_secret(data) else data
     if isinstance(data, Mapping):
-        return {key: _field(_name_of(key, data), value) for key, value in data.items()}
+        return {key: _mask_field(_get_field_name(key, data), value) for key, value in data.items()}
     if isinstance(data, list | tuple):
-        return _like(data, _arguments(data))
+        return _rebuild_sequence(data, _mask_argument_list(data))
     return data
 
 
-def _name_of(key: object, data: Mapping[Any, Any]) -> str:
+def _get_field_name(key: object, data: Mapping[Any, Any]) -> str:
     """Return the name of a field; for the `value` of a pair, that of the pair."""
     if key != "value":
         return str(key)
     return next((data[field] for field in _LABELS if isinstance(data.get(field), str)), "") or "value"
 
 
-def _field(name: str, value: Any) -> Any:
+def _mask_field(name: str, value: Any) -> Any:
     """Mask the value of a field, or of a pair such as Mesos' label `{"key": NAME, "value": …}`."""
     if _ENVIRONMENT_NAME.fullmatch(name):
-        return _environment(value)
-    return _hidden(value) if _SECRET_NAME.search(name) else _by_structure(value)
+        return _mask_environment(value)
+    return _mask_all_values(value) if _SECRET_NAME.search(name) else _mask_by_structure(value)
 
 
-def _arguments(items: Sequence[Any]) -> Iterator[Any]:
-    """Mask a list. In a list of arguments, the option before a value, or at its beginning, decides."""
+def _mask_argument_list(items: Sequence[Any]) -> Iterator[Any]:
+    """Yield the items of a list, masked. An item is judged by the option before it, or at its beginning."""
     for previous, item in zip(("", *items), items, strict=False):
         option = previous if isinstance(previous, str) else ""
         if not isinstance(item, str | int | float):
-            yield _by_structure(item)
+            yield _mask_by_structure(item)
         elif option in ("-e", "--env") and _ASSIGNMENT.match(str(item)):
-            yield _environment(item)
+            yield _mask_environment(item)
         elif option.startswith("--") and _ENVIRONMENT_NAME.fullmatch(option):
-            yield _environment(str(item))
+            yield _mask_environment(str(item))
         elif _SECRET_OPTION.fullmatch(option) and not str(item).startswith("--"):
             yield MASK
         elif isinstance(item, str) and (named := _WHOLE_ARGUMENT.match(item)):
             yield named[0] + MASK
         else:
-            yield _by_structure(item)
+            yield _mask_by_structure(item)
 
 
 _ASSIGNMENT = re.compile(r"[\w.*-]+=")
 _WHOLE_ARGUMENT = re.compile(rf"(?:--env|-e)=[\w.*-]+=|(?=[\w.-]*?(?:{WORDS}))[\w.-]++=", re.IGNORECASE)
 
 
-def _environment(data: Any) -> Any:
+def _mask_environment(data: Any) -> Any:
     """Keep only the names of an environment: Marathon's mapping, Mesos' `variables`, or Docker's `NAME=value` texts."""
     if isinstance(data, str):
         return named[0] + MASK if (named := _ASSIGNMENT.match(data)) else MASK
     if isinstance(data, list | tuple):
-        return _like(data, (_environment(item) if isinstance(item, str) else _hidden([item])[0] for item in data))
-    return _hidden(data)
+        return _rebuild_sequence(
+            data, (_mask_environment(item) if isinstance(item, str) else _mask_all_values([item])[0] for item in data)
+        )
+    return _mask_all_values(data)
 
 
-def _hidden(data: Any, shown: Sequence[str] = ()) -> Any:
-    """Mask every value, and keep the shape. The items of a list keep the fields that name them."""
+def _mask_all_values(data: Any, shown: Sequence[str] = ()) -> Any:
+    """Return data of the same shape with every value masked, except `shown` keys and the names of list items."""
     if isinstance(data, Mapping):
-        return {key: value if key in shown else _hidden(value) for key, value in data.items()}
+        return {key: value if key in shown else _mask_all_values(value) for key, value in data.items()}
     if isinstance(data, list | tuple):
-        return _like(data, (_hidden(item, _naming_fields(item)) for item in data))
+        return _rebuild_sequence(data, (_mask_all_values(item, _list_naming_fields(item)) for item in data))
     return None if data is None else MASK
 
 
-def _naming_fields(item: Any) -> Sequence[str]:
+def _list_naming_fields(item: Any) -> Sequence[str]:
     """Return the fields that name an item of a list. A `key` without a `value` may be the secret itself."""
     return (*_LABELS, "type") if isinstance(item, Mapping) and "value" in item else ("name", "type")
 
 
-def _like(original: Sequence[Any], items: Iterator[Any]) -> Sequence[Any]:
+def _rebuild_sequence(original: Sequence[Any], items: Iterator[Any]) -> Sequence[Any]:
     return tuple(items) if isinstance(original, tuple) else list(items)
 
 
@@ -195,8 +198,8 @@ _NO_VALUE = (
 
 
 @cache
-def _compiled(pattern: str) -> re.Pattern[str]:
-    """Return the pattern of a rule. Compiling all of them would take a noticeable part of each command's start."""
+def _compile_rule(pattern: str) -> re.Pattern[str]:
+    """Return a rule's pattern, compiled on first use. Compiling all at once would slow each command's start."""
     return re.compile(pattern, re.IGNORECASE | re.VERBOSE)
 
 
@@ -312,11 +315,11 @@ _NAME_BEFORE = re.compile(
 _DECODER = json.JSONDecoder()
 
 
-def _by_patterns(text: str) -> str:
-    return "".join(_by_rules("".join(_by_embedded_json(PRIVATE_KEY.sub(MASK, text)))))
+def _mask_by_patterns(text: str) -> str:
+    return "".join(_mask_triggered_lines("".join(_rewrite_embedded_json(PRIVATE_KEY.sub(MASK, text)))))
 
 
-def _by_embedded_json(text: str) -> Iterator[str]:
+def _rewrite_embedded_json(text: str) -> Iterator[str]:
     """Yield the parts of a text. JSON in it is masked as data, and written anew only if it has a secret."""
     done = 0
     for start, end, masked in _mask_embedded_json(text):
@@ -333,18 +336,18 @@ def _mask_embedded_json(text: str) -> Iterator[tuple[int, int, Any]]:
     """
     position = 0
     while start := _JSON_START.search(text, position):
-        data, length = _json_at(text, start.start())
+        data, length = _decode_json_at(text, start.start())
         position = start.start() + max(length, 1)
-        if length and (masked := _field(_name_before(text, start.start()), data)) != data:
+        if length and (masked := _mask_field(_find_name_before(text, start.start()), data)) != data:
             yield start.start(), position, masked
 
 
-def _name_before(text: str, position: int) -> str:
+def _find_name_before(text: str, position: int) -> str:
     named = _NAME_BEFORE.search(text, max(0, position - 128), position)
     return named[1] or named[2] if named else ""
 
 
-def _json_at(text: str, start: int) -> tuple[Any, int]:
+def _decode_json_at(text: str, start: int) -> tuple[Any, int]:
     """Return the JSON value that begins at `start`, and its length: 0 if there is none."""
     size = 1024  # an error costs time in proportion to the text that was passed, and a log has many false starts
     while True:
@@ -360,7 +363,7 @@ def _json_at(text: str, start: int) -> tuple[Any, int]:
         size *= 8
 
 
-def _by_rules(text: str) -> Iterator[str]:
+def _mask_triggered_lines(text: str) -> Iterator[str]:
     """Yield the masked parts of a text. Only lines with a word of a rule are examined, with the two that follow."""
     block: list[str] = []
     left = 0
@@ -370,25 +373,26 @@ def _by_rules(text: str) -> Iterator[str]:
             block.append(line)
             continue
         if block:
-            yield _block("".join(block))
+            yield _apply_rules("".join(block))
             block = []
         yield line
     if block:
-        yield _block("".join(block))
+        yield _apply_rules("".join(block))
 
 
-def _block(text: str, rules: _Rules = _RULES) -> str:
+def _apply_rules(text: str, rules: _Rules = _RULES) -> str:
+    """Return a text with the values masked that `rules` match. Only rules whose words it has are tried."""
     lower = text.lower()
     if not _TRIGGER.search(lower):  # as in most texts
         return text
     present = {word for word in _TRIGGERS if word in lower}
     for words, pattern in rules:
         if not present.isdisjoint(words):
-            text = _compiled(pattern).sub(_without_value, text)
+            text = _compile_rule(pattern).sub(_mask_matched_value, text)
     return text
 
 
-def _without_value(match: re.Match[str]) -> str:
+def _mask_matched_value(match: re.Match[str]) -> str:
     begin, end = _span_within_quotes(match, "value")
     return f"{match.string[match.start() : begin]}{MASK}{match.string[end : match.end()]}"
 
@@ -410,15 +414,18 @@ _NO_PASSWORD = re.compile(
 
 
 def _has_secret_look(name: str, value: str) -> bool:
-    """Alone, `key` names a label or a file; an option may be followed by another, or by a placeholder in capitals."""
+    """Return whether a value that is not yet masked is a secret by its name and its look.
+
+    Alone, `key` names a label or a file; an option may be followed by another, or by a placeholder in capitals.
+    """
     if name.startswith("--") and re.fullmatch(r"[A-Z]+\W*|--.*", value):
         return False
     return name.lower().lstrip("-") != "key" and MASK not in value and is_secret_value(name, value)
 
 
-def _by_look(text: str) -> str:
+def _mask_by_look(text: str) -> str:
     if _NAME_MARK.search(text.lower()):
-        text = "".join(map(_without_secret_values, text.splitlines(keepends=True)))
+        text = "".join(map(_mask_secret_pairs, text.splitlines(keepends=True)))
     if _FORM_MARK.search(text):
         text = BY_FORM.sub(MASK, text)
     text = _replace_spans(text, tokens_in_urls(text))
@@ -426,6 +433,7 @@ def _by_look(text: str) -> str:
 
 
 def _replace_spans(text: str, spans: Sequence[Span]) -> str:
+    """Return a text with each span replaced by `MASK`. Overlapping spans share one mask."""
     if not spans:
         return text
     kept, position = [], 0
@@ -440,28 +448,29 @@ def _is_variable(text: str, start: int, end: int) -> bool:
     return text[start - 1 : start] != "'" and _VARIABLE.fullmatch(text, start, end) is not None
 
 
-def _without_secret_values(line: str) -> str:
+def _mask_secret_pairs(line: str) -> str:
     if not _NAME_MARK.search(line.lower()):
         return line
-    return _compiled(_PAIR).sub(_without_secret_value, line)
+    return _compile_rule(_PAIR).sub(_mask_pair_if_secret, line)
 
 
-def _without_secret_value(pair: re.Match[str]) -> str:
+def _mask_pair_if_secret(pair: re.Match[str]) -> str:
     if _has_secret_look(pair["name"], pair["value"].strip("'\"")):
-        return _without_value(pair)
+        return _mask_matched_value(pair)
     return pair[0]
 
 
-def _data_by_look(data: Any, name: str = "") -> Any:
+def _mask_data_by_look(data: Any, name: str = "") -> Any:
+    """Return a copy of JSON-like data with the strings masked that look like secrets. `name` is that of its field."""
     if isinstance(data, str):
         if _has_secret_look(name, data):
             return MASK
-        return _by_look(data) if may_have_secret(data) else data
+        return _mask_by_look(data) if may_have_secret(data) else data
     if isinstance(data, Mapping):
-        return {key: _data_by_look(value, _name_of(key, data)) for key, value in data.items()}
+        return {key: _mask_data_by_look(value, _get_field_name(key, data)) for key, value in data.items()}
     if isinstance(data, list | tuple):
         options = (item if isinstance(item, str) and re.fullmatch(r"--[\w.-]+", item) else "" for item in ("", *data))
-        return _like(data, map(_data_by_look, data, options))
+        return _rebuild_sequence(data, map(_mask_data_by_look, data, options))
     return data
 
 
@@ -497,9 +506,9 @@ def find_by_names(text: str, rules: _Rules = _SCRIPT_RULES) -> Iterator[Span]:
     present = {word for word in _TRIGGERS if word in lower}
     for words, pattern in rules:
         if not present.isdisjoint(words):
-            yield from (_span_within_quotes(match, "value") for match in _compiled(pattern).finditer(text))
+            yield from (_span_within_quotes(match, "value") for match in _compile_rule(pattern).finditer(text))
     if _NAME_MARK.search(lower):
-        for pair in _compiled(_PAIR).finditer(text):
+        for pair in _compile_rule(_PAIR).finditer(text):
             if _has_secret_look(pair["name"], pair["value"].strip("'\"")):
                 yield _span_within_quotes(pair, "value")
     if _FORM_MARK.search(text):

@@ -46,10 +46,10 @@ class PasswordRule:
     def find(self, text: str) -> Iterator[re.Match[str]]:
         """Yield the matches in a text."""
         if not self.program:
-            yield from _compile(self.pattern).finditer(text)
+            yield from _compile_pattern(self.pattern).finditer(text)
             return
-        for command in _compile(rf"(?:{self.program})(?![\w./-])({_ARGUMENTS})").finditer(text):
-            option = _compile(rf"(?<=\s)(?:{self.pattern})")
+        for command in _compile_pattern(rf"(?:{self.program})(?![\w./-])({_ARGUMENTS})").finditer(text):
+            option = _compile_pattern(rf"(?<=\s)(?:{self.pattern})")
             for match in option.finditer(text, *command.span(1)):
                 yield option.match(text, match.start()) or match  # without quotes, a password may have `;` or `|`
 
@@ -140,5 +140,5 @@ def find_passwords(text: str) -> Iterator[re.Match[str]]:
 
 
 @cache
-def _compile(pattern: str) -> re.Pattern[str]:
+def _compile_pattern(pattern: str) -> re.Pattern[str]:
     return re.compile(pattern, re.VERBOSE)

@@ -62,7 +62,7 @@ def holds_secret(name: str, value: object) -> bool:
     (True, False)
     """
     if isinstance(value, Mapping):
-        return any(holds_secret(*field) for field in _fields(value))
+        return any(holds_secret(*field) for field in _list_named_values(value))
     if isinstance(value, list):
         return any(holds_secret(name, item) for item in value)
     if value is None:
@@ -70,20 +70,20 @@ def holds_secret(name: str, value: object) -> bool:
     text = str(value)
     if is_secret_value(name, text):
         return True
-    if data := _json_in(text):
+    if data := _parse_json_container(text):
         return holds_secret(name, data)
     if any(is_secret_value(*option) for option in _OPTION.findall(text)):
         return True
-    return bool(literals.spans(_OPTION.sub(_unless_file, text), ()))
+    return bool(literals.spans(_OPTION.sub(_drop_path_option, text), ()))
 
 
 def may_hold_secret(name: str, value: object) -> bool:
-    """Like `holds_secret`, for a value that no person has looked at.
+    """Return whether a value that no person has reviewed `holds_secret`, or could hide one.
 
     This includes texts in which a secret can have any name or form, such as JSON and the path of a URL.
     """
     if isinstance(value, Mapping):
-        return any(may_hold_secret(*field) for field in _fields(value))
+        return any(may_hold_secret(*field) for field in _list_named_values(value))
     if isinstance(value, list):
         return any(may_hold_secret(name, item) for item in value)
     return holds_secret(name, value) or _OPAQUE.search(str(value)) is not None
@@ -120,14 +120,14 @@ def telling_parts(name: str, value: object) -> Iterator[str]:
     ['-Dmetrics.key=marathon', 'q8Zr3LmXw7']
     """
     if isinstance(value, Mapping):
-        for field in _fields(value):
+        for field in _list_named_values(value):
             yield from telling_parts(*field)
     elif isinstance(value, list):
         for item in value:
             yield from telling_parts(name, item)
     elif holds_secret(name, value):
         text = str(value)
-        if data := _json_in(text):
+        if data := _parse_json_container(text):
             yield text
             yield from telling_parts(name, data)
             return
@@ -147,7 +147,7 @@ def register_guessed(name: str, value: object) -> None:
             register(part)
 
 
-def _fields(data: Mapping[str, object]) -> list[tuple[str, object]]:
+def _list_named_values(data: Mapping[str, object]) -> list[tuple[str, object]]:
     """Return the names and values of a mapping. `{"key": NAME, "value": …}` is one of them."""
     for label in ("key", "name"):
         if label in data and "value" in data:
@@ -156,7 +156,7 @@ def _fields(data: Mapping[str, object]) -> list[tuple[str, object]]:
     return list(data.items())
 
 
-def _json_in(text: str) -> object:
+def _parse_json_container(text: str) -> object:
     """Return the mapping or list that a text is; None for another text, and for one that may be nested too deeply."""
     if not text.startswith(("{", "[")) or text.count("{") + text.count("[") > _DEEPEST:
         return None
@@ -166,5 +166,5 @@ def _json_in(text: str) -> object:
         return None
 
 
-def _unless_file(option: re.Match[str]) -> str:
+def _drop_path_option(option: re.Match[str]) -> str:
     return "" if is_path(option[2]) else option[0]

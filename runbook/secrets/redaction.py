@@ -66,7 +66,7 @@ class Secret:
         raise TypeError("a Secret cannot be pickled: pass its SecretReference and resolve it in the other process")
 
 
-def _forms(value: str) -> set[str]:
+def _list_encodings(value: str) -> set[str]:
     """Return the secret and its encodings, as hosts, shells and APIs print them."""
     data = value.encode()
     plain = {
@@ -91,16 +91,16 @@ def _forms(value: str) -> set[str]:
             digits = base64.b64encode(bytes(before) + data, altchars).decode().rstrip("=")
             plain.add(digits[-(-before * 8 // 6) : (before + len(data)) * 8 // 6])
         plain.add(base64.b64encode(data, altchars).decode())
-    once = plain | _in_json(plain)
-    return once | _in_json(once)  # the outputs in a notebook's JSON may be JSON themselves
+    once = plain | _escape_for_json(plain)
+    return once | _escape_for_json(once)  # the outputs in a notebook's JSON may be JSON themselves
 
 
-def _in_json(forms: set[str]) -> set[str]:
+def _escape_for_json(forms: set[str]) -> set[str]:
     escaped = {json.dumps(form, ensure_ascii=ascii)[1:-1] for form in forms for ascii in (True, False)}
     return escaped | {form.replace("/", "\\/") for form in escaped}
 
 
-def _without_cut_end(line: str, values: Iterable[str]) -> str:
+def _mask_cut_end(line: str, values: Iterable[str]) -> str:
     if len(line) < _CUT_LINE:
         return line
     ends = (length for value in values for length in range(SHORTEST, len(value)) if line.endswith(value[:length]))
@@ -133,7 +133,7 @@ class Redactor:
         with self._lock:
             if value not in self._known:
                 self._known |= {value}
-                forms = set(self._longest_first) | _forms(value)
+                forms = set(self._longest_first) | _list_encodings(value)
                 self._longest_first = tuple(sorted(forms, key=len, reverse=True))
 
     def redact(self, text: str) -> str:
@@ -148,14 +148,14 @@ class Redactor:
         return text
 
     def redact_cut(self, text: str) -> str:
-        """Like `redact`, but also mask the beginning of a secret at the end of a long line.
+        """Return `redact(text)`, with the beginning of a secret at the end of a long line masked too.
 
         Hosts cut long lines (`cut -c`) before they send them, wherever the limit happens to fall.
         """
         text, known = self.redact(text), self._known
         if not known:
             return text
-        return "\n".join(_without_cut_end(line, known) for line in text.split("\n"))
+        return "\n".join(_mask_cut_end(line, known) for line in text.split("\n"))
 
     def redact_data(self, data: Any) -> Any:
         """Return JSON-like data with every secret masked: in texts, keys and numbers at any depth, and each `Secret`.

@@ -37,6 +37,7 @@ class SecretReference(str):
     __slots__ = ()
 
     def __new__(cls, text: str) -> SecretReference:
+        """Return the reference. Raises SecretError if `text` has none of the three forms."""
         kind, _, target = text.partition(":")
         if kind not in cls._FORMS or not re.fullmatch(cls._FORMS[kind], target):
             raise SecretError(
@@ -63,7 +64,7 @@ class SecretReference(str):
         """
         if self.kind != "file":
             return self
-        return SecretReference(f"file:{os.path.abspath(directory / _expanded(self.target))}")
+        return SecretReference(f"file:{os.path.abspath(directory / _expand_home(self.target))}")
 
     def resolve(self) -> Secret:
         """Fetch the secret, and mask it in every output of this process from now on.
@@ -72,7 +73,9 @@ class SecretReference(str):
         secret is missing, if other users can access its file, if the file has a blank at either end, if there is no
         keyring, or if the value cannot be masked.
         """
-        fetch: Callable[[str], str] = {"env": _environment, "file": _file, "keyring": _keyring}[self.kind]
+        fetch: Callable[[str], str] = {"env": _read_variable, "file": _read_secret_file, "keyring": _read_keyring}[
+            self.kind
+        ]
         try:
             value = fetch(self.target)
             register(value)
@@ -92,7 +95,7 @@ class SecretReference(str):
     @classmethod
     def __get_pydantic_core_schema__(cls, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
         return core_schema.with_info_plain_validator_function(
-            cls._validate, serialization=core_schema.to_string_ser_schema()
+            cls._parse_parameter, serialization=core_schema.to_string_ser_schema()
         )
 
     @classmethod
@@ -100,7 +103,11 @@ class SecretReference(str):
         return {"type": "string", "pattern": "^(env|file|keyring):"}
 
     @classmethod
-    def _validate(cls, value: object, info: ValidationInfo) -> SecretReference:
+    def _parse_parameter(cls, value: object, info: ValidationInfo) -> SecretReference:
+        """Return a parameter as a reference, with its path resolved from the parameter file.
+
+        Raises a pydantic error.
+        """
         directory = getattr(info.context, "directory", None)
         try:
             reference = cls(value if isinstance(value, str) else "")
@@ -114,7 +121,8 @@ class SecretReference(str):
             raise PydanticCustomError("refused", "{message}", reason) from None
 
 
-def _environment(name: str) -> str:
+def _read_variable(name: str) -> str:
+    """Return the value of an environment variable. Raises SecretError if it is not set."""
     try:
         return os.environ[name]
     except KeyError:
@@ -124,15 +132,19 @@ def _environment(name: str) -> str:
         ) from None
 
 
-def _expanded(name: str) -> Path:
+def _expand_home(name: str) -> Path:
     try:
         return Path(name).expanduser()
     except RuntimeError:
         raise SecretError("the path begins with the home of an unknown user", "write an absolute path") from None
 
 
-def _file(name: str) -> str:
-    path = _expanded(name)
+def _read_secret_file(name: str) -> str:
+    """Return the secret in a file, without its final newline.
+
+    Raises SecretError if the file is unreadable, too long or open to other users, or the secret has a blank at one end.
+    """
+    path = _expand_home(name)
     hint = "write the secret to the file in one line, with mode 600"
     try:
         with open_regular(path) as file:
@@ -162,7 +174,8 @@ def _file(name: str) -> str:
     return secret
 
 
-def _keyring(name: str) -> str:
+def _read_keyring(name: str) -> str:
+    """Return the secret `SERVICE/USER` from the system's keyring. Raises SecretError if that fails."""
     service, _, user = name.rpartition("/")
     try:
         import keyring
@@ -196,9 +209,12 @@ def references(data: Any, names: frozenset[str] = frozenset()) -> Iterable[Secre
 def located_references(
     data: Any, place: Place = (), names: frozenset[str] = frozenset()
 ) -> list[tuple[Place, SecretReference]]:
-    """Like `references`, but return each reference with its place. `place` is the place of `data` itself."""
+    """Return every reference in JSON-like data, as `references` does, each with its place.
+
+    `place` is the place of `data` itself.
+    """
     references: list[tuple[Place, SecretReference]] = []
-    _replaced(data, lambda *reference: references.append(reference), place, names)
+    _replace_references(data, lambda *reference: references.append(reference), place, names)
     return references
 
 
@@ -207,10 +223,12 @@ def reveal(data: Any, names: frozenset[str] = frozenset()) -> Any:
 
     `names` as for `references`. Raises SecretError if a reference cannot be resolved.
     """
-    return _replaced(data, lambda _, reference: reference.resolve().reveal(), (), names)
+    return _replace_references(data, lambda _, reference: reference.resolve().reveal(), (), names)
 
 
-def _replaced(data: Any, replace: Callable[[Place, SecretReference], Any], place: Place, names: frozenset[str]) -> Any:
+def _replace_references(
+    data: Any, replace: Callable[[Place, SecretReference], Any], place: Place, names: frozenset[str]
+) -> Any:
     """Return a copy of the data with `replace(place, reference)` in place of each reference."""
     names |= names_of_secrets(data)
     if isinstance(data, SecretReference):
@@ -218,9 +236,9 @@ def _replaced(data: Any, replace: Callable[[Place, SecretReference], Any], place
     if is_reference(data, names) and isinstance(data["secret"], str):
         return replace(place, SecretReference(data["secret"]))
     if isinstance(data, Mapping):
-        return {key: _replaced(value, replace, (*place, key), names) for key, value in data.items()}
+        return {key: _replace_references(value, replace, (*place, key), names) for key, value in data.items()}
     if isinstance(data, list | tuple):
-        return [_replaced(item, replace, (*place, position), names) for position, item in enumerate(data)]
+        return [_replace_references(item, replace, (*place, position), names) for position, item in enumerate(data)]
     return data
 
 

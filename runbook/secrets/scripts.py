@@ -67,13 +67,14 @@ def mask_script(script: str) -> str:
     """
     text = redact(script)
     parts, position = [], 0
-    for start, end, shown in _merge(_find_in_script(text, 0)):
+    for start, end, shown in _merge_replacements(_find_in_script(text, 0)):
         parts += [text[position:start], shown]
         position = end
     return redact("".join(parts) + text[position:])
 
 
 def _find_in_script(text: str, depth: int) -> Iterator[Replacement]:
+    """Yield a replacement for each secret and payload in shell text. `depth` counts the scripts around it."""
     lower = text.encode("ascii", "replace").decode().lower()  # of the same length
     if not (places := [mark.start() for mark in _MARK.finditer(lower) if not _NO_VARIABLE.match(text, mark.start())]):
         return
@@ -170,7 +171,7 @@ def _find_by_rules(
     line = " ".join([_SYNTAX.sub(_FILLER, word.value) or _FILLER for word in words])
     starts = list(accumulate((max(len(word.value), 1) + 1 for word in words), initial=0))
     prose = [match.start() if (match := _PROSE.search(word.value)) else len(word.value) for word in words]
-    names = _find_names(programs)
+    names = _find_name_operands(programs)
     for is_by_name, spans in ((True, masking.find_by_names(line)), (False, masking.find_by_programs(line))):
         for start, end in spans:
             index = bisect_right(starts, start) - 1
@@ -188,7 +189,7 @@ def _find_by_rules(
                 yield index, Replacement(0, len(words[index].value))
 
 
-def _find_names(programs: Sequence[str]) -> set[int]:
+def _find_name_operands(programs: Sequence[str]) -> set[int]:
     """Return the numbers of the words that are operands of a program of `_TAKE_NAMES`."""
     names = set()
     takes_names = False
@@ -244,20 +245,20 @@ def _find_in_word(
         return
     offsets = list(accumulate((len(piece.value) for piece in word.pieces), initial=0))
     hidden: set[int] = set()
-    for secret in _merge(secrets):
+    for secret in _merge_replacements(secrets):
         start = secret.start
         for index in range(bisect_right(offsets, start) - 1, bisect_right(offsets, secret.end - 1)):
             if word.pieces[index].commands:
                 hidden.add(index)
-                yield from _locate(word, offsets, Replacement(start, offsets[index], secret.text))
+                yield from _locate_in_script(word, offsets, Replacement(start, offsets[index], secret.text))
                 start = offsets[index + 1]
-        yield from _locate(word, offsets, Replacement(start, secret.end, secret.text))
+        yield from _locate_in_script(word, offsets, Replacement(start, secret.end, secret.text))
     for index, piece in enumerate(word.pieces):
         for command in piece.commands:
             yield from _find_in_command(command, text, depth, index in hidden)
 
 
-def _locate(word: Word, offsets: Sequence[int], secret: Replacement) -> Iterator[Replacement]:
+def _locate_in_script(word: Word, offsets: Sequence[int], secret: Replacement) -> Iterator[Replacement]:
     """Yield the place in the script of a part of a word's value, unless it is empty. The quotes stay balanced."""
     if secret.start >= secret.end:
         return
@@ -273,7 +274,7 @@ def _locate(word: Word, offsets: Sequence[int], secret: Replacement) -> Iterator
         yield Replacement(start, end, secret.text + opening.quote + closing.quote)
 
 
-def _merge(replacements: Iterable[Replacement]) -> list[Replacement]:
+def _merge_replacements(replacements: Iterable[Replacement]) -> list[Replacement]:
     """Return the replacements that are not empty, in order, with those that overlap as one."""
     merged: list[Replacement] = []
     for replacement in sorted(replacements, key=lambda item: (item.start, -item.end)):

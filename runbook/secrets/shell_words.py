@@ -95,7 +95,10 @@ class ShellText:
         self.commands = self._read_commands("", 0)
 
     def _read_commands(self, closer: str, depth: int) -> tuple[ShellCommand, ...]:
-        """Read to the end of the text, or past the `closer` of a substitution."""
+        """Return the commands up to the end of the text, or the `closer` of a substitution, and advance past them.
+
+        Here-documents and unclosed quotes are noted in `documents` and `malformed_from`.
+        """
         commands = [ShellCommand()]
         writer: ShellCommand | None = None
         is_arithmetic = closer == ")" and _ARITHMETIC.match(self.text, self._position - 1) is not None
@@ -112,13 +115,13 @@ class ShellText:
                 self._position = start + 1
                 return tuple(commands)
             if kind in ("plain", "word"):
-                word = _as_word(value, start) if value else self._read_word(closer, depth, parentheses > 0)
+                word = _make_plain_word(value, start) if value else self._read_word(closer, depth, parentheses > 0)
                 self._add_word(command, word, "" if is_arithmetic else redirection)
                 redirection = ""
                 if writer:
                     writer.reader, writer = command, None
             elif kind == "comment":
-                command.others.append(_as_word(value, start))
+                command.others.append(_make_plain_word(value, start))
             elif kind == "redirection":
                 redirection = value.lstrip("0123456789")
             else:
@@ -142,7 +145,7 @@ class ShellText:
         return tuple(commands)
 
     def _skip_lines(self) -> None:
-        """At the beginning of a line, go on to the next that may matter."""
+        """Advance the position from the start of a line past the whole lines before the next of `places`."""
         if self._places is not None:
             index = bisect_left(self._places, self._position)
             limit = self._places[index] if index < len(self._places) else len(self.text)
@@ -151,6 +154,7 @@ class ShellText:
         self._line_start = self._position
 
     def _add_word(self, command: ShellCommand, word: Word, redirection: str) -> None:
+        """Add a word to `command` as its `redirection` demands, or store it as a here-document's delimiter."""
         if not redirection:
             command.words.append(word)
         elif redirection == "<<<":
@@ -162,6 +166,7 @@ class ShellText:
             command.others.append(word)
 
     def _read_word(self, closer: str, depth: int, is_in_subshell: bool) -> Word:
+        """Return the word at the position, and advance past it. An unclosed quote sets `malformed_from`."""
         start, quote, limit = self._position, "", len(self.text)
         pieces: list[WordPart] = []
         while part := _QUOTED.get(quote, _UNQUOTED).match(self.text, self._position, limit):
@@ -185,7 +190,7 @@ class ShellText:
         return Word("".join([piece.value for piece in pieces]), start, self._position, tuple(pieces))
 
     def _read_documents(self, closer: str) -> None:
-        """Read the here-documents that the line before has announced. One without its delimiter takes the rest."""
+        """Add the announced here-documents to `documents`, and advance past them. One without an end takes the rest."""
         for delimiter in self._delimiters:
             start = self._position - 1
             end = re.compile(rf"\n{delimiter}(?![^\n{closer}])").search(self.text, start)
@@ -205,6 +210,6 @@ class ShellText:
             self.malformed_from = self._line_start
 
 
-def _as_word(value: str, start: int) -> Word:
+def _make_plain_word(value: str, start: int) -> Word:
     end = start + len(value)
     return Word(value, start, end, (WordPart(value, start, end),))

@@ -107,7 +107,7 @@ def is_certain_secret(variable: str, value: str) -> bool:
 
 
 def is_secret_value(name: str, value: str) -> bool:
-    """Like `is_secret_pair`, but the path of a key or of credentials is no secret, nor is the pair `key=word`."""
+    """Return whether `is_secret_pair` holds, except for the path of a key or credentials, and for `key=word`."""
     if not is_suspect(name) or (name.lower().lstrip("-") == "key" and is_setting(value)):
         return False
     if NAMES_FILE.search(name) and not _is_random(value):
