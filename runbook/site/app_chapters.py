@@ -1,4 +1,4 @@
-"""Which of the declared apps are the document's demonstrations, and which chapter rolls out each of the others."""
+"""Decide which chapter rolls out each app. A *demonstration* is an example app of the 2016 guide."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ GREETING = "Hello World"
 
 
 def is_demonstration(name: str, app: Mapping[str, Any]) -> bool:
-    """Return whether an app is one of the document's two: it has the id, and does what the document's app does.
+    """Return whether an app is one of the 2016 guide's two examples, judged by its id and its command.
 
     The id alone is not enough. Chapters scale and restart demonstrations, and an operator may have an app `hello`.
     """
@@ -24,8 +24,8 @@ def is_demonstration(name: str, app: Mapping[str, Any]) -> bool:
         return False
     name, command = name.strip("/"), str(app.get("cmd") or "")
     if name == HELLO:
-        return not _image(app) and GREETING in command and "nc -l" in command
-    return name == CLOCK and bool(_image(app)) and "date -u +%T" in command
+        return not _get_docker_image(app) and GREETING in command and "nc -l" in command
+    return name == CLOCK and bool(_get_docker_image(app)) and "date -u +%T" in command
 
 
 def demonstrates(site: Site, name: str) -> bool:
@@ -52,7 +52,7 @@ def own_apps(site: Site) -> dict[str, str]:
     own = {}
     for key in site.app_order():
         app = site.apps[key]
-        first = 7 if _is_from_registry(site, app) else 5 if _image(app) and site.having("docker") else 4
+        first = 7 if _is_from_registry(site, app) else 5 if _get_docker_image(app) and site.having("docker") else 4
         chapters[key] = max([first, *(chapters.get(name, 4) for name in site.app_needs(key))])
         if not demonstrates(site, key):
             own[key] = str(chapters[key])
@@ -61,8 +61,8 @@ def own_apps(site: Site) -> dict[str, str]:
 
 def _is_from_registry(site: Site, app: Mapping[str, Any]) -> bool:
     places = (f"{name}:{site.registry.port}/" for host in site.having("registry") for name in (host.address, host.name))
-    return _image(app).startswith(tuple(places))
+    return _get_docker_image(app).startswith(tuple(places))
 
 
-def _image(app: Mapping[str, Any]) -> str:
+def _get_docker_image(app: Mapping[str, Any]) -> str:
     return str(((app.get("container") or {}).get("docker") or {}).get("image") or "")

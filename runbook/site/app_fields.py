@@ -1,4 +1,4 @@
-"""The types of the fields of a Marathon app: one reading for `apps:`, for files, and for the export.
+"""Validate and convert the fields of a Marathon app, in the same way for `apps:`, app files and the export.
 
 A definition keeps the form of Marathon's API. What has only one reading is converted: `no` for a boolean, `2G` for
 memory, a number for a text, and `"2"` for a number. A field that is not listed here is kept as it is: which fields
@@ -202,36 +202,39 @@ class _Checker:
     names: frozenset[str]
 
     def value(self, value: Any, shape: Any, place: Location) -> Any:
-        """Return a value in its shape; None if it is refused."""
+        """Return `value` converted to `shape`. If it does not fit, record a problem in `file` and return None."""
         if self.file.is_refused(place):
             return None
         if shape in (_CONTENT, _ANY) and secrets.is_reference(value) and isinstance(value["secret"], str):
-            return self._reference(value, place)
+            return self._convert_reference(value, place)
         if shape is _ANY:
             shape = _OWN_SHAPE.get(type(value))
         match shape:
             case None:
                 return value
             case dict():
-                return self._mapping(value, shape, place)
+                return self._convert_mapping(value, shape, place)
             case [item] if isinstance(shape, list):
                 if isinstance(value, list):
                     return [self.value(inner, item, (*place, position)) for position, inner in enumerate(value)]
-                return self._mismatch(place, value, "a list", "write `- …` lines, or [a, b]")
+                return self._refuse_type(place, value, "a list", "write `- …` lines, or [a, b]")
             case tuple():
-                return self._choice(value, shape, place)
+                return self._convert_choice(value, shape, place)
             case _Kind.TEXT | _Kind.CONTENT:
-                return self._text(value, place)
+                return self._convert_text(value, place)
             case _Kind.SWITCH:
                 switch = as_switch(value)
                 return (
-                    switch if isinstance(switch, bool) else self._mismatch(place, value, "true or false", SWITCH_HINT)
+                    switch
+                    if isinstance(switch, bool)
+                    else self._refuse_type(place, value, "true or false", SWITCH_HINT)
                 )
-        return self._number(value, shape, place)
+        return self._convert_number(value, shape, place)
 
-    def _mapping(self, value: Any, shape: Mapping[str, Any], place: Location) -> Any:
+    def _convert_mapping(self, value: Any, shape: Mapping[str, Any], place: Location) -> Any:
+        """Return a mapping with its values converted and null fields dropped; or record a problem and return None."""
         if not isinstance(value, dict):
-            return self._mismatch(place, value, "a mapping", "write `key: value` lines, or {key: value}")
+            return self._refuse_type(place, value, "a mapping", "write `key: value` lines, or {key: value}")
         if secrets.is_reference(value, self.names) and isinstance(value["secret"], str):
             message = "a mapping whose only key is `secret` is taken for a reference, which cannot stand here"
             return self.file.refuse(place, message, "write KEY: {secret: REFERENCE}, or add another key")
@@ -241,7 +244,8 @@ class _Checker:
             if inner is not None or _EVERY in shape
         }
 
-    def _reference(self, value: Mapping[str, Any], place: Location) -> Any:
+    def _convert_reference(self, value: Mapping[str, Any], place: Location) -> Any:
+        """Return a reference to a secret with its path made absolute; or record a problem and return None."""
         if not secrets.is_reference(value, self.names) or self.file.is_refused((*place, "secret")):
             return dict(value)
         try:
@@ -249,35 +253,36 @@ class _Checker:
         except SecretError as error:
             return self.file.refuse((*place, "secret"), error.message, error.hint or "")
 
-    def _text(self, value: Any, place: Location) -> Any:
+    def _convert_text(self, value: Any, place: Location) -> Any:
         text = value if isinstance(value, str) else self.file.written.get(place)
         if text is None:
-            return self._mismatch(place, value, "a string", "put the value in quotes")
+            return self._refuse_type(place, value, "a string", "put the value in quotes")
         if character := characters.hidden(text, allowed=_IN_TEXTS):
             return self.file.refuse(place, characters.describe_hidden(character), "remove the character")
         return text
 
-    def _choice(self, value: Any, choices: tuple[str, ...], place: Location) -> Any:
+    def _convert_choice(self, value: Any, choices: tuple[str, ...], place: Location) -> Any:
         if not isinstance(value, str):
-            return self._mismatch(place, value, "a string", f"known: {', '.join(choices)}")
+            return self._refuse_type(place, value, "a string", f"known: {', '.join(choices)}")
         if choice := next((choice for choice in choices if choice.lower() == value.lower()), None):
             return choice
         hint = did_you_mean(value, choices) or f"known: {', '.join(choices)}"
         return self.file.refuse_value(place, value, f"unknown value {shortened(repr(value))}", hint)
 
-    def _number(self, value: Any, kind: _Kind, place: Location) -> Any:
+    def _convert_number(self, value: Any, kind: _Kind, place: Location) -> Any:
+        """Return a value as a number of this kind; or record a problem with its type or range, and return None."""
         number = _as_number(value, kind)
         if isinstance(number, bool) or not isinstance(number, int | float):
-            return self._mismatch(place, value, "a number", MEMORY_HINT if kind is _MEGABYTES else NUMBER_HINT)
+            return self._refuse_type(place, value, "a number", MEMORY_HINT if kind is _MEGABYTES else NUMBER_HINT)
         if kind in (_COUNT, _PORT) and number != int(number):
-            return self._mismatch(place, value, "a whole number", NUMBER_HINT)
+            return self._refuse_type(place, value, "a whole number", NUMBER_HINT)
         if kind in _LARGEST and not 0 <= number <= _LARGEST[kind]:
             return self.file.refuse(place, f"{number} is out of range", f"write a number from 0 to {_LARGEST[kind]}")
         if kind not in _LARGEST and number != 0 and number < LEAST:
             return self.file.refuse(place, f"{number} is out of range", f"write 0, or at least {LEAST}")
         return int(number) if kind in (_COUNT, _PORT) else number
 
-    def _mismatch(self, place: Location, value: Any, expected: str, hint: str) -> Any:
+    def _refuse_type(self, place: Location, value: Any, expected: str, hint: str) -> Any:
         return self.file.refuse_value(place, value, type_mismatch(expected, value), hint)
 
 
@@ -294,7 +299,7 @@ def environment_violations(app: Mapping[str, Any], location: Location) -> Iterat
         yield (*location, "secrets"), message, "write `NAME: {source: …}` lines"
     names = secrets.names_of_secrets(app)
     for name in sorted(names):
-        if _reference_error(name) is None:
+        if _find_reference_error(name) is None:
             message = "the name of a Marathon secret must not look like a reference"
             hint = "choose a name that does not begin with env:, file: or keyring:"
             yield (*location, "secrets", name), message, hint
@@ -306,7 +311,7 @@ def environment_violations(app: Mapping[str, Any], location: Location) -> Iterat
     for variable, value in environment.items():
         place = (*location, "env", variable)
         if secrets.is_reference(value, names):
-            if error := _reference_error(value["secret"]):
+            if error := _find_reference_error(value["secret"]):
                 message, hint = error.message, error.hint or ""
                 if defined:
                     message = "is neither a reference to a secret nor a name that the app's `secrets` defines"
@@ -325,7 +330,7 @@ def environment_violations(app: Mapping[str, Any], location: Location) -> Iterat
             yield place, "must be a reference to a secret, not the secret itself", hint
 
 
-def _reference_error(text: JsonValue) -> SecretError | None:
+def _find_reference_error(text: JsonValue) -> SecretError | None:
     try:
         SecretReference(str(text)).within(Path("/"))
     except SecretError as error:

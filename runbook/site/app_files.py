@@ -55,14 +55,14 @@ class Declarations:
     files: list[ParameterFile] = field(default_factory=list)
 
     def add_section(self, file: ParameterFile, apps: Any) -> None:
-        """Add `apps`, the section of a parameter file, in which the key of each entry is its id."""
+        """Add the apps of a parameter file's section `apps`, whose keys are their ids. Record problems in `file`."""
         for name, app in apps.items() if isinstance(apps, dict) else ():
             place = ("apps", name)
             if file.is_refused(place) or not isinstance(app, dict):
                 continue
             if str(app.get("id", name)).strip("/") != name.strip("/"):
                 file.refuse((*place, "id"), f"the id differs from the app's key {name}", "remove `id`")
-            self._add_named(name.strip("/"), app, file, place, nested=False)
+            self._add_declaration(name.strip("/"), app, file, place, nested=False)
 
     def add_file(self, path: Path) -> None:
         """Add what a file declares. Raises ParameterError if it cannot be read or parsed."""
@@ -75,29 +75,32 @@ class Declarations:
         if isinstance(data, list):
             self._add_all(data, file, (), None)
         elif isinstance(data, dict) and data.keys() == {"app"}:
-            self._add(data["app"], file, ("app",), None)
+            self._add_item(data["app"], file, ("app",), None)
         elif isinstance(data, dict) and data.keys() == {"apps"}:
             self._add_all(data["apps"], file, ("apps",), None)
         else:
-            self._add(data, file, (), None)
+            self._add_item(data, file, (), None)
 
     def _add_all(self, items: Any, file: ParameterFile, place: Location, group: str | None) -> None:
         if isinstance(items, list):
             for position, item in enumerate(items):
-                self._add(item, file, (*place, position), group)
+                self._add_item(item, file, (*place, position), group)
         elif items is not None:
             file.refuse(place, type_mismatch("a list", items), 'write [{"id": "name", …}, …]')
 
-    def _add(self, item: Any, file: ParameterFile, place: Location, group: str | None) -> None:
-        """Add an app or a group that stands in `group`, or in none."""
+    def _add_item(self, item: Any, file: ParameterFile, place: Location, group: str | None) -> None:
+        """Add an app or a group whose id is relative to `group`. Record a problem in `file` if it is neither."""
         if file.is_refused(place) or file.is_refused((*place, "id")):
             return
         if not isinstance(item, dict):
             file.refuse_value(place, item, type_mismatch("an app or a group", item), _EXAMPLE)
-        elif (key := _key(item, file, place, group or "")) is not None:
-            self._add_named(key, item, file, place, nested=group is not None)
+        elif (key := _resolve_item_key(item, file, place, group or "")) is not None:
+            self._add_declaration(key, item, file, place, nested=group is not None)
 
-    def _add_named(self, key: str, item: dict[str, Any], file: ParameterFile, place: Location, nested: bool) -> None:
+    def _add_declaration(
+        self, key: str, item: dict[str, Any], file: ParameterFile, place: Location, nested: bool
+    ) -> None:
+        """Append an app to `apps`, or a group to `groups` and add its members. Record problems in `file`."""
         if is_pod_definition(item) or place[-2:-1] == ("pods",):
             hint = "deploy the pod with Marathon's /v2/pods and remove it here, or write each container as an app"
             file.refuse(place, f"/{key} is a pod, and only apps are deployed", hint)
@@ -123,8 +126,8 @@ def is_pod_definition(item: dict[str, Any]) -> bool:
     return "containers" in item or (isinstance(item.get("spec"), dict) and "containers" in item["spec"])
 
 
-def _key(item: dict[str, Any], file: ParameterFile, place: Location, group: str) -> str | None:
-    """Return the absolute id of an app or group, without the leading slash; None, with a problem, if it has none."""
+def _resolve_item_key(item: dict[str, Any], file: ParameterFile, place: Location, group: str) -> str | None:
+    """Return the absolute id of an app or group without its leading slash; or record a problem and return None."""
     name, is_group = item.get("id", "/" if not place and _is_group(item, place) else None), _is_group(item, place)
     if not isinstance(name, str):
         message = (
@@ -152,11 +155,14 @@ def resolved(name: str, base: str) -> str | None:
 
 
 def paths_of(entries: Sequence[Path], file: ParameterFile) -> list[Path]:
-    """Return the files that the entries of `app_files` name, each once. An entry that names none is a problem."""
+    """Return the files that the entries of `app_files` name, each once.
+
+    Record a problem in `file` for an entry that names none.
+    """
     paths: dict[str, Path] = {}
     itself = os.path.realpath(file.path)
     for position, entry in enumerate(entries):
-        matches = sorted(itertools.islice(_matches(entry, file), MOST_APPS + 1))
+        matches = sorted(itertools.islice(_expand_entry(entry, file), MOST_APPS + 1))
         files = {real: path for path in matches if (real := os.path.realpath(path)) != itself}
         if not files:
             message = (
@@ -171,7 +177,7 @@ def paths_of(entries: Sequence[Path], file: ParameterFile) -> list[Path]:
     return list(paths.values())
 
 
-def _matches(entry: Path, file: ParameterFile) -> Iterator[Path]:
+def _expand_entry(entry: Path, file: ParameterFile) -> Iterator[Path]:
     """Yield the files of an entry: itself, or those that it matches; for a directory, the app files below it."""
     names = [str(entry)]
     if not os.path.lexists(entry):
@@ -183,11 +189,11 @@ def _matches(entry: Path, file: ParameterFile) -> Iterator[Path]:
         if not os.path.isdir(name):
             yield Path(name)
             continue
-        for directory, inner, files in os.walk(name, onerror=lambda error: _unlisted(error, file)):
+        for directory, inner, files in os.walk(name, onerror=lambda error: _refuse_unreadable_directory(error, file)):
             inner[:] = [below for below in inner if not below.startswith(".")]
             visible = (Path(directory, below) for below in files if not below.startswith("."))
             yield from (path for path in visible if path.suffix.lower() in (".json", *_YAML))
 
 
-def _unlisted(error: OSError, file: ParameterFile) -> None:
+def _refuse_unreadable_directory(error: OSError, file: ParameterFile) -> None:
     file.refuse(("app_files",), f"{error.filename} cannot be read: {error.strerror}", "make the directory readable")

@@ -52,7 +52,7 @@ def apps_of(site: SiteParameters, file: ParameterFile) -> DeclaredApps:
         file.refuse(("apps",), f"{len(found.apps):,} apps, and the limit is {MOST_APPS:,}", "declare fewer apps")
         found.apps.clear()
     mysql = None if file.is_refused(("mysql", "app")) else site.mysql.app.strip("/")
-    return _related(found, mysql, tuple(paths), unread)
+    return _resolve_dependencies(found, mysql, tuple(paths), unread)
 
 
 def read_apps(path: str | Path) -> dict[str, AppDefinition]:
@@ -62,7 +62,7 @@ def read_apps(path: str | Path) -> dict[str, AppDefinition]:
     """
     found = Declarations()
     found.add_file(Path(path))
-    apps = _related(found, None, (Path(path),), ())
+    apps = _resolve_dependencies(found, None, (Path(path),), ())
     if apps.problems:
         raise ParameterError(apps.problems)
     return {key: apps.definitions[key] for key in apps.order}
@@ -78,40 +78,46 @@ def read_app(path: str | Path) -> AppDefinition:
     return {"id": f"/{key}", **definition}
 
 
-def _related(
+def _resolve_dependencies(
     found: Declarations, mysql: str | None, paths: tuple[Path, ...], unread: Sequence[Problem]
 ) -> DeclaredApps:
-    """Relate the apps to each other. `mysql` is the key of the app that the section `mysql` describes."""
-    apps = _unique(found.apps, mysql)
+    """Return the apps with their dependencies resolved and ordered. Record conflicts and cycles in their files.
+
+    `mysql` is the key of the app that the section `mysql` describes. `unread` has the problems of unreadable files.
+    """
+    apps = _index_unique_apps(found.apps, mysql)
     members: dict[str, list[str]] = defaultdict(list)  # the apps for which each id of an app or group stands
     for key in apps:
-        for name in (key, *_groups_around(key)):
+        for name in (key, *_list_enclosing_groups(key)):
             members[name].append(key)
     for key, app in apps.items():
         if inner := next((member for member in members[key] if member != key), None):
             message = f"/{key} cannot be both an app and the group of /{inner} ({apps[inner].origin})"
             app.file.refuse(app.location, message, "choose another id for one of them")
-    for name in (mysql, *_groups_around(mysql)) if mysql else ():
+    for name in (mysql, *_list_enclosing_groups(mysql)) if mysql else ():
         members[name].append(str(mysql))
     known = {*members, *(group.key for group in found.groups)}
 
     of_groups: dict[str, list[str]] = defaultdict(list)
     for group in found.groups:
-        of_groups[group.key] += _dependencies(group, known, is_group=True)
+        of_groups[group.key] += _resolve_dependency_keys(group, known, is_group=True)
     definitions: dict[str, Any] = {}
     needs, undeclared = {}, {}
     for key, app in apps.items():
-        own = _dependencies(app, known, is_group=False)
+        own = _resolve_dependency_keys(app, known, is_group=False)
         definitions[key] = {**app.definition, **({"dependencies": [f"/{name}" for name in own]} if own else {})}
-        every = dict.fromkeys([*own, *(name for group in _groups_around(key) for name in of_groups.get(group, ()))])
+        every = dict.fromkeys(
+            [*own, *(name for group in _list_enclosing_groups(key) for name in of_groups.get(group, ()))]
+        )
         needs[key] = tuple(dict.fromkeys(member for name in every for member in members.get(name, ())))
         undeclared[key] = tuple(f"/{name}" for name in every if name not in known)
-    order = _order(needs, apps)
+    order = _sort_by_dependencies(needs, apps)
     problems = (*unread, *(problem for file in found.files for problem in file.problems))
     return DeclaredApps(apps, definitions, needs, undeclared, order, paths, problems)
 
 
-def _unique(declarations: Sequence[Declaration], mysql: str | None) -> dict[str, Declaration]:
+def _index_unique_apps(declarations: Sequence[Declaration], mysql: str | None) -> dict[str, Declaration]:
+    """Return the apps by key. Leave out an app whose id is taken, and record a problem in its file."""
     apps: dict[str, Declaration] = {}
     for app in declarations:
         if app.key == mysql:
@@ -127,15 +133,15 @@ def _unique(declarations: Sequence[Declaration], mysql: str | None) -> dict[str,
     return apps
 
 
-def _groups_around(key: str) -> Iterator[str]:
+def _list_enclosing_groups(key: str) -> Iterator[str]:
     """Yield the keys of the groups that contain an app, from the nearest to the root, whose key is empty."""
     while key:
         key = key.rpartition("/")[0]
         yield key
 
 
-def _dependencies(declared: Declaration, known: set[str], *, is_group: bool) -> list[str]:
-    """Return the keys of the dependencies of an app or group.
+def _resolve_dependency_keys(declared: Declaration, known: set[str], *, is_group: bool) -> list[str]:
+    """Return the keys of the dependencies of an app or group. Record a problem in its file for an invalid id.
 
     Marathon resolves a relative id from the group if the app is sent inside one (`toApp` in GroupUpdate.scala), and
     otherwise from the id of the app itself (`withCanonizedIds` in AppDefinition.scala), so `../db` has two readings.
@@ -159,8 +165,8 @@ def _dependencies(declared: Declaration, known: set[str], *, is_group: bool) -> 
     return list(dict.fromkeys(keys))
 
 
-def _order(needs: Mapping[str, Sequence[str]], apps: Mapping[str, Declaration]) -> tuple[str, ...]:
-    """Return the keys with each app after those that it needs, and otherwise as written. A cycle is a problem."""
+def _sort_by_dependencies(needs: Mapping[str, Sequence[str]], apps: Mapping[str, Declaration]) -> tuple[str, ...]:
+    """Return the keys with each app after those that it needs. For a cycle, record a problem and return none."""
     sorter = graphlib.TopologicalSorter[str](dict.fromkeys(needs, ()))
     for key, needed in needs.items():
         sorter.add(key, *needed)
@@ -180,13 +186,13 @@ def masked_app(app: AppDefinition) -> AppDefinition:
     shown: dict[str, Any] = {}
     for name, value in app.items():
         if name == "env" and isinstance(value, dict):
-            shown[name] = {variable: _masked_variable(variable, text) for variable, text in value.items()}
+            shown[name] = {variable: _mask_variable(variable, text) for variable, text in value.items()}
         else:
-            shown[name] = value if name == "secrets" else _with_references(value, secrets.mask_data(value))
+            shown[name] = value if name == "secrets" else _restore_references(value, secrets.mask_data(value))
     return shown
 
 
-def _masked_variable(name: str, value: Any) -> Any:
+def _mask_variable(name: str, value: Any) -> Any:
     if not isinstance(value, str):
         return value
     if is_secret_value(name, value):
@@ -195,12 +201,12 @@ def _masked_variable(name: str, value: Any) -> Any:
     return masked_line.removeprefix(f"{name}=") if masked_line.startswith(f"{name}=") else secrets.MASK
 
 
-def _with_references(original: Any, hidden: Any) -> Any:
+def _restore_references(original: Any, hidden: Any) -> Any:
     """Return `hidden`, the masked form of `original`, with the references of the original."""
     if secrets.is_reference(original):
         return original
     if isinstance(original, dict) and isinstance(hidden, dict) and original.keys() == hidden.keys():
-        return {name: _with_references(value, hidden[name]) for name, value in original.items()}
+        return {name: _restore_references(value, hidden[name]) for name, value in original.items()}
     if isinstance(original, list) and isinstance(hidden, list):
-        return [_with_references(*pair) for pair in zip(original, hidden, strict=True)]
+        return [_restore_references(*pair) for pair in zip(original, hidden, strict=True)]
     return hidden

@@ -74,12 +74,15 @@ def validated(model: type[ArgumentsT], given: Mapping[str, object], site: Site |
         if file.data[name] == "" and not file.is_refused((name,)):
             file.refuse((name,), "required parameter missing", f"set it with -p {name}=VALUE")
     if file.problems:
-        raise ParameterError(map(_for_papermill, file.problems))
+        raise ParameterError(map(_add_papermill_hint, file.problems))
     return arguments
 
 
-def _for_papermill(problem: Problem) -> Problem:
-    """Papermill's `-p` reads digits as a number, and the shell removes quotes around them."""
+def _add_papermill_hint(problem: Problem) -> Problem:
+    """Return the problem with a hint to use `-r` if a string was expected: papermill's `-p` reads digits as a number.
+
+    Quotes do not help, because the shell removes them.
+    """
     if problem.hint != STRING_HINT:
         return problem
     return replace(problem, hint=f"{STRING_HINT}; with papermill, pass it with -r instead of -p")
@@ -106,14 +109,14 @@ def named_hosts(
 def hosts_with(role: Role | None, noun: str) -> PlainValidator:
     """Return the validator of a field that names hosts with a role, or any hosts of the site."""
 
-    def validate(value: object, info: ValidationInfo) -> tuple[HostParameters, ...]:
+    def validate_host_names(value: object, info: ValidationInfo) -> tuple[HostParameters, ...]:
         given, name = info.context, str(info.field_name)
         if not isinstance(given, _Given) or given.site is None:
             raise TypeError(f"{name} names hosts: validate it with a site")
         known = given.site.having(role) if role else given.site.hosts
         return named_hosts(name, value, known, noun, required=name in given.required)
 
-    return PlainValidator(validate)
+    return PlainValidator(validate_host_names)
 
 
 def backup_defaults(info: ValidationInfo) -> BackupParameters:
@@ -123,37 +126,37 @@ def backup_defaults(info: ValidationInfo) -> BackupParameters:
     return BackupParameters()
 
 
-def _input_file(text: str) -> str:
+def _check_input_file(text: str) -> str:
     if text:
         checked_path(text, is_input=True)
     return text
 
 
-def _key_files(names: tuple[str, ...]) -> tuple[str, ...]:
+def _check_key_files(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
         if not is_public_key(name):
-            _input_file(name)
+            _check_input_file(name)
     return names
 
 
-def _site_directory(text: str, info: ValidationInfo) -> str:
+def _check_site_directory(text: str, info: ValidationInfo) -> str:
     site = getattr(info.context, "site", None)
     if text:
         checked_path(text, site.file.parent if site else Path())
     return text
 
 
-def _store_directory(text: str) -> str:
+def _check_store_directory(text: str) -> str:
     if text:
         checked_path(text, hint=STORE_HINT)
     return text
 
 
-def _store(text: str, info: ValidationInfo) -> str:
+def _default_to_site_store(text: str, info: ValidationInfo) -> str:
     return text or str(backup_defaults(info).store or "")
 
 
-def _required_store(text: str) -> str:
+def _require_store(text: str) -> str:
     if not text:
         hint = "name it here, or once for all commands as `backups.store` in the parameter file"
         raise refusal("the directory of the backups is not named", hint)
@@ -178,14 +181,15 @@ def above_zero(value: object) -> float:
     return value
 
 
-def _not_negative(value: object, info: ValidationInfo) -> float:
+def _require_not_negative(value: object, info: ValidationInfo) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
         hint = f"write a number, for instance -p {info.field_name}=5"
         raise refusal(f"{shortened(repr(value))} is not a number of at least 0", hint)
     return value
 
 
-def _moment(value: object) -> datetime | None:
+def _parse_moment(value: object) -> datetime | None:
+    """Return the time that a value names, by default in UTC; None if it is empty. Raises a `refusal`."""
     if not value:
         return None
     try:
@@ -196,7 +200,8 @@ def _moment(value: object) -> datetime | None:
     return moment
 
 
-def _command(value: object) -> tuple[str, ...]:
+def _parse_command(value: object) -> tuple[str, ...]:
+    """Return the words of a command. Raises a `refusal` for wrong quotes, or a program that this machine lacks."""
     try:
         words = shlex.split(str(value or ""))
     except ValueError as error:
@@ -212,21 +217,21 @@ SlaveNames = Annotated[tuple[HostParameters, ...], hosts_with("mesos_slave", "sl
 """Likewise, hosts with the role mesos_slave."""
 Names = Annotated[tuple[str, ...], PlainValidator(names_in), Metavar("NAMES")]
 """Any names: a list, or separated by commas."""
-InputFile = Annotated[str, AfterValidator(_input_file), Metavar("FILE")]
+InputFile = Annotated[str, AfterValidator(_check_input_file), Metavar("FILE")]
 """A file on this machine, with its path unchanged; it may be empty."""
-KeyFiles = Annotated[Names, AfterValidator(_key_files)]
+KeyFiles = Annotated[Names, AfterValidator(_check_key_files)]
 """Files on this machine, or public keys."""
-SiteDirectory = Annotated[str, AfterValidator(_site_directory), Metavar("DIR")]
+SiteDirectory = Annotated[str, AfterValidator(_check_site_directory), Metavar("DIR")]
 """A directory on this machine, relative to the parameter file; it may be empty."""
-StoreDirectory = Annotated[str, AfterValidator(_store_directory), Metavar("DIR")]
+StoreDirectory = Annotated[str, AfterValidator(_check_store_directory), Metavar("DIR")]
 """A directory for backups on this machine; it may be empty."""
-OptionalStore = Annotated[StoreDirectory, AfterValidator(_store)]
+OptionalStore = Annotated[StoreDirectory, AfterValidator(_default_to_site_store)]
 """The directory of the backups: by default `backups.store` of the site, and empty without that."""
-RequiredStore = Annotated[OptionalStore, AfterValidator(_required_store)]
+RequiredStore = Annotated[OptionalStore, AfterValidator(_require_store)]
 """Likewise, and refused if it is empty."""
 Positive = Annotated[float, PlainValidator(above_zero)]
-NotNegative = Annotated[float, PlainValidator(_not_negative)]
-Moment = Annotated[datetime | None, PlainValidator(_moment), Metavar("TIME")]
+NotNegative = Annotated[float, PlainValidator(_require_not_negative)]
+Moment = Annotated[datetime | None, PlainValidator(_parse_moment), Metavar("TIME")]
 """A date with a time, or an age, by default in UTC; None if it is empty."""
-LocalCommand = Annotated[tuple[str, ...], PlainValidator(_command), Metavar("COMMAND")]
+LocalCommand = Annotated[tuple[str, ...], PlainValidator(_parse_command), Metavar("COMMAND")]
 """A command on this machine, quoted as in a shell; no words if it is empty."""

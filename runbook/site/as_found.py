@@ -1,4 +1,4 @@
-"""The parameter `as_found`: the names of its entries, and their values on one host.
+"""Validate and look up the parameter `as_found`: what `adopt` found on each host, and the runbook leaves alone.
 
 docs/how-to/adopt-a-cluster.md describes each kind of entry. Steps read them through `runbook.facts.as_found`.
 """
@@ -58,7 +58,7 @@ _MESOS_PORTS = PortRanges.parse("31000-32000")
 """What a slave offers if its resources name no ports."""
 
 
-def _matching(pattern: str) -> Callable[[str], object]:
+def _build_pattern_check(pattern: str) -> Callable[[str], object]:
     def parse(text: str) -> None:
         if not re.fullmatch(pattern, text, re.ASCII):
             raise ValueError(text)
@@ -66,7 +66,7 @@ def _matching(pattern: str) -> Callable[[str], object]:
     return parse
 
 
-def _port(text: str) -> None:
+def _check_port(text: str) -> None:
     if not re.fullmatch("[0-9]{1,5}", text) or int(text) > 65535:  # 0 stands for any free port
         raise ValueError(text)
 
@@ -76,14 +76,19 @@ _CONTAINERIZER = "(docker|mesos|external)"
 _FLAG_FORMS: Mapping[str, tuple[Callable[[str], object], str]] = {
     "resources": (parse_resources, "cpus:2;mem(prod):768, with `;` between resources, and megabytes without a unit"),
     "attributes": (parse_attributes, "rack:r1;level:3"),
-    "quorum": (_matching("0*[1-9][0-9]{0,8}"), "2"),
+    "quorum": (_build_pattern_check("0*[1-9][0-9]{0,8}"), "2"),
     "ip": (ipaddress.ip_address, "192.0.2.10"),
-    "zk": (_matching(_ZK_URL), "zk://HOST:2181,HOST:2181/ZNODE"),
-    "master": (_matching(rf"{_ZK_URL}|https?://\S+|[\w.@:,-]+"), "zk://HOST:2181,HOST:2181/ZNODE, or HOST:PORT"),
-    "containerizers": (_matching(f"{_CONTAINERIZER}(,{_CONTAINERIZER})*"), "docker,mesos"),
-    "executor_registration_timeout": (_matching(rf"(\d+\.?\d*|\.\d+){DURATION_UNIT}"), "5mins"),
-    **dict.fromkeys(("port", "http_port", "LIBPROCESS_PORT"), (_port, "8080")),
-    **dict.fromkeys(("hostname", "LIBPROCESS_IP", "mesos_user"), (_matching(r"\S+"), "name, without blanks")),
+    "zk": (_build_pattern_check(_ZK_URL), "zk://HOST:2181,HOST:2181/ZNODE"),
+    "master": (
+        _build_pattern_check(rf"{_ZK_URL}|https?://\S+|[\w.@:,-]+"),
+        "zk://HOST:2181,HOST:2181/ZNODE, or HOST:PORT",
+    ),
+    "containerizers": (_build_pattern_check(f"{_CONTAINERIZER}(,{_CONTAINERIZER})*"), "docker,mesos"),
+    "executor_registration_timeout": (_build_pattern_check(rf"(\d+\.?\d*|\.\d+){DURATION_UNIT}"), "5mins"),
+    **dict.fromkeys(("port", "http_port", "LIBPROCESS_PORT"), (_check_port, "8080")),
+    **dict.fromkeys(
+        ("hostname", "LIBPROCESS_IP", "mesos_user"), (_build_pattern_check(r"\S+"), "name, without blanks")
+    ),
 }
 """For flags that are not free text: a parser that raises ValueError, and an example.
 
@@ -119,14 +124,14 @@ def found_flags(site: OverridableSite, host: str, role: DaemonRole) -> dict[str,
 
 
 def with_ports(resources: str, ports: PortRanges) -> str:
-    """Add the ports of the parameters to resources that name none, unless these are JSON, or Mesos offers the same."""
+    """Return `resources` with `ports` appended, unless they name ports, are JSON, or `ports` are Mesos' default."""
     if "ports" in resources or resources.startswith("[") or ports == _MESOS_PORTS:
         return resources
     return f"{resources};ports:{ports}"
 
 
 def displaced(site: SiteParameters) -> Iterator[tuple[Location, str]]:
-    """Yield each place of the file where a value would have no effect, and an entry that keeps its flag."""
+    """Yield the location of each parameter that `as_found` makes ineffective, with the entry that replaces it."""
     for field in dict.fromkeys(FLAG_PARAMETERS):
         names = [name for name, role in _FLAG_ROLES.items() if field in FLAGS[role][name.partition(".")[2]]]
         if site.as_found.keys().isdisjoint(names):
@@ -145,16 +150,16 @@ def displaced(site: SiteParameters) -> Iterator[tuple[Location, str]]:
 
 
 def with_other_ports(site: OverridableSite) -> Iterator[tuple[Location, str]]:
-    """Yield each slave whose entry gives it other ports than `mesos.slave.ports`, after the place of that parameter."""
+    """Yield the location of `mesos.slave.ports` and the host name, for each slave with other ports in `as_found`."""
     for position, host in enumerate(site.hosts):
         flags = found_flags(site, host.name, "mesos_slave")
         resources = flags.get("resources") or ""
         if "resources" not in flags or resources.startswith("file://"):
             continue
-        if _example_if_invalid("mesos_slave.resources", resources):  # it has a warning of its own
+        if _suggest_example_if_invalid("mesos_slave.resources", resources):  # it has a warning of its own
             continue
         taken = PortRanges.of(site.listening(host).values())  # the parameter cannot have these
-        if _ports_in(resources) - taken == site.on(host).mesos.slave.ports:
+        if _parse_offered_ports(resources) - taken == site.on(host).mesos.slave.ports:
             continue
         if "mesos.slave.ports" in host.overrides:
             yield ("hosts", position, "overrides", "mesos.slave.ports"), host.name
@@ -162,7 +167,7 @@ def with_other_ports(site: OverridableSite) -> Iterator[tuple[Location, str]]:
             yield ("mesos", "slave", "ports"), host.name
 
 
-def _ports_in(resources: str) -> PortRanges:
+def _parse_offered_ports(resources: str) -> PortRanges:
     """Return the ports that a slave with this flag offers to any role."""
     if "ports" not in resources:
         return _MESOS_PORTS
@@ -199,7 +204,9 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
                 yield place, f"no effect, because {host} does not have the role {role}", "remove it"
             elif role and value and holds_secret(name, value):
                 yield place, "the value has a secret", "write a URL without credentials: zk_digest adds them"
-            elif role and (field := _other_znode(site, name, value)) and not site_hosts[host].read_only:
+            elif (
+                role and (field := _find_conflicting_zk_parameter(site, name, value)) and not site_hosts[host].read_only
+            ):
                 yield place, f"names another znode than {field}", "give both the znode on which the cluster runs"
             elif not (role and value is None) and not re.fullmatch(form or _ANY, value or ""):
                 yield place, f"not a value for {name}", "restore the value that `adopt` wrote, or remove it"
@@ -209,12 +216,12 @@ def malformed_flags(site: SiteParameters) -> Iterator[tuple[Location, str, str]]
     """Yield the place, the message and the hint of each flag with which a daemon would probably not start."""
     for name, values in site.as_found.items():
         for host, value in values.items():
-            if is_flag_entry(name) and value and (example := _example_if_invalid(name, value)):
+            if is_flag_entry(name) and value and (example := _suggest_example_if_invalid(name, value)):
                 message = f"{shortened(value)!r} is not a value for {name}"
                 yield ("as_found", name, host), message, f"write it like {example}"
 
 
-def _example_if_invalid(name: str, value: str) -> str:
+def _suggest_example_if_invalid(name: str, value: str) -> str:
     """Return an example if the daemon would refuse this value of a flag's entry; otherwise an empty text."""
     flag = name.partition(".")[2]
     if flag not in _FLAG_FORMS or value.startswith("file://"):  # Mesos reads such a value from that file
@@ -227,7 +234,7 @@ def _example_if_invalid(name: str, value: str) -> str:
     return ""
 
 
-def _other_znode(site: SiteParameters, name: str, value: str | None) -> str:
+def _find_conflicting_zk_parameter(site: SiteParameters, name: str, value: str | None) -> str:
     """Return the parameter with the path of a znode if the URL of an entry has another; otherwise an empty text."""
     field = "marathon.zk_path" if name == "marathon.zk" else "mesos.zk_path"
     url = re.fullmatch(r"zk://[^/]+(/.*?)/?", value or "")

@@ -1,4 +1,4 @@
-"""What `flags` and `settings` may contain, as far as that depends on no host and no version.
+"""Rules for the `flags` and `settings` of a parameter file that hold on every host and in every version.
 
 Sources: stout's `flags.hpp` and mesos-init-wrapper; Marathon's `--help`; ZooKeeper's `QuorumPeerConfig` and
 Administrator's Guide; dockerd's reference, 'Daemon configuration file'.
@@ -96,17 +96,17 @@ _EXCLUSIVE: Mapping[DaemonRole, tuple[tuple[str, str], ...]] = {
 
 def why_refused(role: DaemonRole, name: str, value: Any) -> Refusal | None:
     """Return why a parameter file may not declare a setting; None if it may."""
-    if refusal := _wrong_name(role, name):
+    if refusal := _find_name_error(role, name):
         return refusal
     if _is_secret(role, name, value):
         return "the value is a secret, which a parameter file must not contain", where_secrets_belong(role, name)
     if value is None:
         return None
-    return _wrong_json(name, value) if role == "docker" else _wrong_text(role, name, value)
+    return _find_docker_type_error(name, value) if role == "docker" else _find_text_error(role, name, value)
 
 
 def refused_pairs(role: DaemonRole, settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the names of each two settings with which the daemon does not start."""
+    """Yield the names of each pair of settings that together keep the daemon from starting."""
     given = {name: value for name, value in settings.items() if value is not None}
     pairs = list(_EXCLUSIVE.get(role, ()))
     if role == "marathon":
@@ -126,7 +126,8 @@ def _is_among(name: str, patterns: str) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns.split())
 
 
-def _wrong_name(role: DaemonRole, name: str) -> Refusal | None:
+def _find_name_error(role: DaemonRole, name: str) -> Refusal | None:
+    """Return message and hint if a setting's name is malformed, or another parameter decides it; else None."""
     is_flag = role in _FLAG_AS_VARIABLE
     if name.startswith(("-", "?")):
         return f"a name does not begin with {name[0]}", f"write {name.lstrip('-?')}"
@@ -172,7 +173,8 @@ def looks_secret(role: DaemonRole, name: str, value: Any) -> bool:
     return holds_secret(name, value)
 
 
-def _wrong_text(role: DaemonRole, name: str, value: str) -> Refusal | None:
+def _find_text_error(role: DaemonRole, name: str, value: str) -> Refusal | None:
+    """Return message and hint if the daemon would reject or misread this text value; else None."""
     if not value or value != value.strip() or "\n" in value:
         return "the value is empty, or has stray blanks", "write one line; true turns a switch on, null removes it"
     digits = 9 if role == "zookeeper" else 18  # Java's int and long
@@ -189,7 +191,7 @@ def _wrong_text(role: DaemonRole, name: str, value: str) -> Refusal | None:
     return None
 
 
-def _wrong_json(name: str, value: Any) -> Refusal | None:
+def _find_docker_type_error(name: str, value: Any) -> Refusal | None:
     for kind, expected, names in _DOCKER_TYPES:
         if _is_among(name, names) and type(value) is not kind:
             return type_mismatch(expected, value), f"write {expected}, or Docker does not start"

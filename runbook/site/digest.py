@@ -28,7 +28,10 @@ def digest_in_effect(path: Path) -> str:
 
 
 def _has_same_values(content: bytes, rest: bytes, path: Path) -> bool:
-    """The lines that were cut may be part of a string, or define an anchor that another parameter uses."""
+    """Return whether the YAML `rest` has the same data as `content`, except for `accepted_warnings`.
+
+    The lines that were cut may be part of a string, or define an anchor that another parameter uses.
+    """
     try:
         whole, remaining = parse(content.decode(), path), parse(rest.decode(), path)
     except (ParameterError, UnicodeDecodeError):

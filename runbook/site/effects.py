@@ -33,15 +33,15 @@ _SECTIONS: Mapping[str, Role] = {
 
 
 def without_effect(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
-    """Yield a problem for each such parameter of a loaded site."""
-    for field, cause, remedy in _unused(site):
+    """Yield a problem for each parameter that the file sets, and that has no effect on the loaded site."""
+    for field, cause, remedy in _find_unused_fields(site):
         if file.gives(field):
             yield file.problem(field, f"no effect, because {cause}", f"{remedy}, or remove it")
     for place, entry in displaced(site):
         if place in file.lines:
             yield file.problem(place, f"no effect, because as_found has {entry}", "edit or remove that entry")
-    yield from _displaced_ports(site, file)
-    yield from _unusable_recipients(site, file)
+    yield from _find_displaced_ports(site, file)
+    yield from _find_unusable_recipients(site, file)
     if site.notify and (fault := notify_syntax.find_fault(site.notify)):
         yield file.problem("notify", f"{fault}, so no alarm is sent", notify_syntax.HINT)
     yield from unknown_in_apps([Declaration("", site.mysql.definition or {}, file, ("mysql", "definition"), False)])
@@ -54,8 +54,11 @@ def without_effect(site: OverridableSite, file: ParameterFile) -> Iterator[Probl
             yield file.problem(location, "no effect, because it does not use sudo", "set become: sudo, or remove it")
 
 
-def _displaced_ports(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
-    """Unlike the other parameters of the flag, the ports stay in an adopted file: rules and checks read them."""
+def _find_displaced_ports(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
+    """Yield a problem for each `mesos.slave.ports` in the file that `as_found` replaces with other ports.
+
+    Unlike the other parameters of the flag, the ports stay in an adopted file: rules and checks read them.
+    """
     slaves: dict[Location, list[str]] = {}
     for place, host in with_other_ports(site):
         slaves.setdefault(place, []).append(host)
@@ -65,8 +68,11 @@ def _displaced_ports(site: OverridableSite, file: ParameterFile) -> Iterator[Pro
             yield file.problem(place, message, "write the same ports in both places")
 
 
-def _unusable_recipients(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
-    """A mistyped key is not refused, because that would also stop the commands that encrypt nothing."""
+def _find_unusable_recipients(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
+    """Yield a problem for each public key in `backups.recipients` that cannot be parsed.
+
+    It is not refused, because that would also stop the commands that encrypt nothing.
+    """
     if not site.backups.recipients:
         return
     from runbook._util import public_keys  # loads pyrage
@@ -97,7 +103,7 @@ def unknown_in_apps(apps: Iterable[Declaration]) -> Iterator[Problem]:
             yield app.file.problem(place, "no effect, because Marathon has no such field here", hint or "remove it")
 
 
-def _unused(site: SiteParameters) -> Iterator[tuple[str, str, str]]:
+def _find_unused_fields(site: SiteParameters) -> Iterator[tuple[str, str, str]]:
     """Yield each field that nothing reads, with the cause and what would give it an effect."""
     for section, role in _SECTIONS.items():
         if not site.having(role):

@@ -23,9 +23,9 @@ def record_errors(
 
     `model` describes the whole file. `within`: the location of the value, if it was validated alone.
     """
-    details = [((*within, *_location(detail)), detail) for detail in error.errors(include_url=False)]
+    details = [((*within, *_get_error_location(detail)), detail) for detail in error.errors(include_url=False)]
     for location, detail in [(location, detail) for location, detail in details if not file.is_refused(location)]:
-        file.refuse_value(location, detail["input"], *_explanation(detail, location, model))
+        file.refuse_value(location, detail["input"], *_explain_error(detail, location, model))
 
 
 def did_you_mean(word: str, known: Iterable[str]) -> str | None:
@@ -67,11 +67,11 @@ _CONFUSED = {"flags": "settings", "settings": "flags"}
 """Keys that mean the same in the sections of different daemons."""
 
 
-def _location(detail: ErrorDetails) -> Location:
+def _get_error_location(detail: ErrorDetails) -> Location:
     return tuple(part for part in detail["loc"] if part != "[key]")
 
 
-def _explanation(detail: ErrorDetails, location: Location, model: type[BaseModel]) -> tuple[str, str]:
+def _explain_error(detail: ErrorDetails, location: Location, model: type[BaseModel]) -> tuple[str, str]:
     """Return the message and hint for an error. They contain the value only if it cannot be a secret."""
     value, context = detail["input"], detail.get("ctx", {})
     match detail["type"]:
@@ -80,7 +80,7 @@ def _explanation(detail: ErrorDetails, location: Location, model: type[BaseModel
         case "extra_forbidden":
             if location[-2:] == ("ssh", "password"):
                 return "logins with a password are not supported", "install a public key on the hosts, and set ssh.key"
-            known = _known_keys(location[:-1], model)
+            known = _list_known_keys(location[:-1], model)
             meant = _CONFUSED.get(str(location[-1]), "")
             guess = did_you_mean(meant if meant in known else str(location[-1]), known)
             return "unknown parameter", guess or f"known here: {', '.join(known)}"
@@ -100,7 +100,7 @@ def _explanation(detail: ErrorDetails, location: Location, model: type[BaseModel
     return detail["msg"], "see parameters/README.md"
 
 
-def _known_keys(location: Location, model: type[BaseModel]) -> list[str]:
+def _list_known_keys(location: Location, model: type[BaseModel]) -> list[str]:
     """Return the names of the fields that the section at a location may have."""
     kind: Any = model
     for part in location:

@@ -60,7 +60,7 @@ def missing_files(
     for location, upload in needed.items():
         if skip_unknown and upload.sha256 == UNKNOWN_SHA256:
             continue
-        yield from (problems := list(_wrong_upload(upload, location, file)))
+        yield from (problems := list(_find_upload_problems(upload, location, file)))
         is_zookeeper = "zookeeper" in present and location == ("artifacts", site.zookeeper.artifact)
         is_release = is_zookeeper and not is_saved(site, upload)
         if is_release and not problems and (defect := zookeeper_archive.defect(upload.file)):
@@ -75,9 +75,10 @@ def missing_files(
                 yield file.problem(("registry", "tls", field), f"{path} is not a file", "correct the path")
 
 
-def _wrong_upload(
+def _find_upload_problems(
     upload: ImageParameters | ArtifactParameters, location: Location, file: ParameterFile
 ) -> Iterator[Problem]:
+    """Yield a problem if the file to upload cannot be read, or does not have its declared SHA-256."""
     try:
         actual = file_sha256(upload.file)
     except OSError as error:

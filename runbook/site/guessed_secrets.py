@@ -30,13 +30,13 @@ class GuessedSecret:
         return (*self.section, self.name), "looks like a secret, and is masked in output and records", hint
 
     def register(self) -> None:
-        """Mask it in every output of this process."""
+        """Register the value as a secret, so that this process masks it in every output."""
         from runbook.secrets.recognition import register_guessed  # compiles patterns that most sites do not need
 
         register_guessed(self.name, self.value)
 
     def mask_in(self, parameters: Any) -> None:
-        """Replace the value in the data of a site."""
+        """Replace the value by `MASK` in `parameters`, the dumped data of a site, in place."""
         for key in self.section:
             parameters = parameters[key]
         parameters[self.name] = MASK

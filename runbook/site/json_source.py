@@ -31,15 +31,15 @@ def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[Paramet
     try:
         json.loads(text, parse_int=str, parse_float=str)
     except json.JSONDecodeError as error:
-        raise unreadable(path, error.lineno, *_syntax_error(error)) from None
+        raise unreadable(path, error.lineno, *_explain_syntax_error(error)) from None
     except RecursionError:
         raise unreadable(path, 1, *_TOO_DEEP) from None
     file = ParameterFile(path, any_key=any_key)
-    tokens = _tokens(text)
-    return file, _value(*next(tokens), tokens, (), file)
+    tokens = _tokenize(text)
+    return file, _read_value(*next(tokens), tokens, (), file)
 
 
-def _syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
+def _explain_syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
     """Return message and hint for a syntax error. They quote no value, which may be a secret."""
     before, rest = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
     line = error.doc[error.pos - error.colno + 1 : error.pos + 1]
@@ -62,7 +62,7 @@ def _syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
     return f"is not JSON: {error.msg} (column {error.colno})", "check commas, brackets and double quotes up to here"
 
 
-def _tokens(text: str) -> Iterator[tuple[str, int]]:
+def _tokenize(text: str) -> Iterator[tuple[str, int]]:
     """Yield the brackets and scalars of valid JSON, each with its line."""
     line = 1
     for match in _TOKEN.finditer(text):
@@ -72,19 +72,21 @@ def _tokens(text: str) -> Iterator[tuple[str, int]]:
             yield match[0], line
 
 
-def _value(token: str, line: int, tokens: Iterator[tuple[str, int]], location: Location, file: ParameterFile) -> Any:
-    """Return the value that begins with `token`; None if it cannot be used."""
+def _read_value(
+    token: str, line: int, tokens: Iterator[tuple[str, int]], location: Location, file: ParameterFile
+) -> Any:
+    """Consume and return the value that begins with `token`; None if refused. Record lines and problems in `file`."""
     file.lines.setdefault(location, line)
     if token[0] == '"':
-        return _string(token)
+        return _decode_string(token)
     if token in ("[", "{") and len(location) >= DEEPEST:
         raise unreadable(file.path, line, *_TOO_DEEP)
     if token == "{":
-        return _object(tokens, location, file)
+        return _read_object(tokens, location, file)
     if token == "[":
         items: list[Any] = []
         while (first := next(tokens))[0] != "]":
-            items.append(_value(*first, tokens, (*location, len(items)), file))
+            items.append(_read_value(*first, tokens, (*location, len(items)), file))
         return items
     if token in ("true", "false"):
         file.written[location] = token
@@ -92,22 +94,23 @@ def _value(token: str, line: int, tokens: Iterator[tuple[str, int]], location: L
     return None if token == "null" else file.number(token, location, int if token.lstrip("-").isdigit() else float)
 
 
-def _object(tokens: Iterator[tuple[str, int]], location: Location, file: ParameterFile) -> dict[str, Any]:
+def _read_object(tokens: Iterator[tuple[str, int]], location: Location, file: ParameterFile) -> dict[str, Any]:
+    """Consume an object's tokens up to `}`, and return it. Record lines, and duplicate or invalid keys, in `file`."""
     data: dict[str, Any] = {}
     for token, line in tokens:
         if token == "}":
             break
-        key = _string(token)
+        key = _decode_string(token)
         place = (*location, key)
         if key in data:
             file.refuse_duplicate(place, line)
         elif file.accepts_key(location, key, line):
             file.lines[place] = line
-            data[key] = _value(*next(tokens), tokens, place, file)
+            data[key] = _read_value(*next(tokens), tokens, place, file)
             continue
-        _value(*next(tokens), tokens, place, ParameterFile(file.path))  # skipped
+        _read_value(*next(tokens), tokens, place, ParameterFile(file.path))  # skipped
     return data
 
 
-def _string(token: str) -> str:
+def _decode_string(token: str) -> str:
     return str(json.loads(token)) if "\\" in token else token[1:-1]

@@ -31,7 +31,7 @@ _ENDS_WITH_SERVER = re.compile(r"\b(mysqld|mysqld_safe|mariadbd)( +-[^\s;&|<>#'\
 
 
 def with_additions(mysql: MySqlParameters, improvements: ImprovementParameters) -> Definition:
-    """Return the definition with what is switched on. It still has its placeholders."""
+    """Return a copy of MySQL's definition with the enabled additions. It still has its placeholders."""
     app = copy.deepcopy(base(mysql))
     if options := binary_log_options(mysql.binary_log_days):
         if app.get("args"):
@@ -112,7 +112,10 @@ def reading_command(variables: Iterable[str]) -> str:
 
 
 def reading_arguments(variables: Iterable[str]) -> list[str]:
-    """Return the same for `args`: an update cannot replace them with a `cmd`."""
+    """Return the beginning of `args` that reads these variables from their files, then runs the entrypoint.
+
+    An update cannot replace `args` with a `cmd`.
+    """
     return ["sh", "-c", f'{reading_command(variables)}exec {ENTRYPOINT} "$@"', "sh"]
 
 

@@ -1,6 +1,6 @@
-"""`mysql.definition`: MySQL's app, in which a value such as `$mysql.mem` stands for that parameter.
+"""`mysql.definition`: MySQL's app, in which a *placeholder* such as `$mysql.mem` stands for that parameter.
 
-Without it, the app is `TEMPLATE`. With it, the document's user, database and directory are no defaults: a parameter
+Without it, the app is `TEMPLATE`. With it, the 2016 guide's user, database and directory are no defaults: a parameter
 that the file omits has the value of the definition, or none.
 """
 
@@ -116,7 +116,7 @@ def server_mapping(app: Definition, port: int) -> Location | None:
 
 
 def places(app: Definition, port: int) -> dict[str, Location]:
-    """Return where an app has the value of each parameter that it has, except image, host and passwords."""
+    """Return the location in `app` of each `mysql` parameter that it sets, except image, host and passwords."""
     known: dict[str, Location] = {name: (name,) for name in ("cpus", "mem", "instances")}
     known |= {"user": ("env", "MYSQL_USER"), "database": ("env", "MYSQL_DATABASE")}
     if mapping := server_mapping(app, port):
@@ -182,6 +182,7 @@ def is_refused(file: ParameterFile) -> bool:
 def _check_placeholders(
     mysql: MySqlParameters, used: Mapping[Location, str], given: set[str], file: ParameterFile
 ) -> None:
+    """Record problems in `file` for unknown or empty placeholders, unused parameters, and a wrong image or `id`."""
     known = [name for _, name in placeholders(TEMPLATE)]
     for place, name in used.items():
         if name not in known:

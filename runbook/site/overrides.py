@@ -52,7 +52,7 @@ class OverridableSite(SiteParameters):
     _overridden: dict[str, Any] = PrivateAttr(default_factory=dict)  # the site-wide values that `on` has replaced
 
     def on(self, host: HostParameters | str) -> Self:
-        """Return the site as a host, or the host of this name, has it: with its `overrides` in the sections.
+        """Return the site with the `overrides` of a host, given as such or by name, applied. The result is cached.
 
             site.on("node3").mesos.slave.work_dir
 
@@ -62,7 +62,7 @@ class OverridableSite(SiteParameters):
         if name not in self._overriding and not self._overridden:
             return self
         if name not in self._views:
-            self._views[name] = self._view(name)
+            self._views[name] = self._build_view(name)
         return self._views[name]
 
     def values_in_use(self, name: str) -> list[Any]:
@@ -70,11 +70,11 @@ class OverridableSite(SiteParameters):
         values = (self.on(host).value(name) for host in self.hosts if uses(host, name))
         return list(dict.fromkeys(values)) or [self.value(name)]
 
-    def _view(self, host: str) -> Self:
-        own = _values_of(self._overriding[host]) if host in self._overriding else {}
+    def _build_view(self, host: str) -> Self:
+        own = _convert_overrides(self._overriding[host]) if host in self._overriding else {}
         view = self
         for name, value in (self._overridden | own).items():
-            view = _with_value(view, name, value)
+            view = _copy_with_value(view, name, value)
         view._overridden = {name: self._overridden.get(name, self.value(name)) for name in own}
         return view
 
@@ -113,7 +113,7 @@ def checked(host: HostParameters, location: Location, file: ParameterFile) -> Ho
         if file.is_refused(place):
             continue
         if name not in OVERRIDABLE:
-            file.refuse(place, "not a parameter that a host can override", _hint(name))
+            file.refuse(place, "not a parameter that a host can override", _suggest_for_override(name))
         elif not uses(host, name):
             message = f"no effect, because {host.name} does not have the role {' or '.join(OVERRIDABLE[name])}"
             file.refuse(place, message, "add the role, or remove the override")
@@ -121,23 +121,23 @@ def checked(host: HostParameters, location: Location, file: ParameterFile) -> Ho
             file.refuse(place, "the key has no value", "write a value, or remove the key")
         else:
             try:
-                _adapter(name).validate_python(value)
+                _build_adapter(name).validate_python(value)
                 valid[name] = value
             except ValidationError as error:
                 record_errors(error, file, within=place)
     return host.model_copy(update={"overrides": valid})
 
 
-def _values_of(host: HostParameters) -> dict[str, Any]:
+def _convert_overrides(host: HostParameters) -> dict[str, Any]:
     """Return the overrides of a checked host, each in the type of its parameter."""
-    return {name: _adapter(name).validate_python(value) for name, value in host.overrides.items()}
+    return {name: _build_adapter(name).validate_python(value) for name, value in host.overrides.items()}
 
 
-def _with_value(section: Model, name: str, value: Any) -> Model:
+def _copy_with_value(section: Model, name: str, value: Any) -> Model:
     """Return a copy of a section in which the field with a dotted name has another value."""
     first, _, rest = name.partition(".")
     if rest:
-        value = _with_value(getattr(section, first), rest, value)
+        value = _copy_with_value(getattr(section, first), rest, value)
     return section.model_copy(update={first: value})
 
 
@@ -147,12 +147,13 @@ def marathon_packaging(version: str) -> int:
     return sum(numbers >= first for first in ((1, 3, 7), (1, 5)))  # as in `marathon.steps.flag_source`
 
 
-def _hint(name: str) -> str:
+def _suggest_for_override(name: str) -> str:
+    """Return the hint for a name under `overrides` that a host cannot override."""
     if below := [known for known in OVERRIDABLE if known.startswith(f"{name}.")]:
         return f"write the whole name with dots, such as `{below[-1]}: …`"
     if name.removeprefix("mesos.") in _IN_HOST:
         return f"set `{name.removeprefix('mesos.')}` of the host instead"
-    if _annotation(name) is not None:
+    if _find_annotation(name) is not None:
         return f"set {name} for the whole site; if this host must keep another value, give it `read_only: true`"
     return did_you_mean(name, OVERRIDABLE) or f"known: {', '.join(OVERRIDABLE)}"
 
@@ -160,7 +161,7 @@ def _hint(name: str) -> str:
 _IN_HOST = {"slave.cpus", "slave.mem", "slave.attributes", *(of_host for _, of_host in DECLARED_IN.values())}
 
 
-def _annotation(name: str) -> Any:
+def _find_annotation(name: str) -> Any:
     """Return the type of a parameter with its constraints; None if there is no such parameter."""
     kind: Any = SiteParameters
     for part in name.split("."):
@@ -172,5 +173,5 @@ def _annotation(name: str) -> Any:
 
 
 @cache
-def _adapter(name: str) -> TypeAdapter[Any]:
-    return TypeAdapter(_annotation(name))
+def _build_adapter(name: str) -> TypeAdapter[Any]:
+    return TypeAdapter(_find_annotation(name))

@@ -104,6 +104,7 @@ class PortRanges:
         return PortRanges((*self.spans, *other.spans))
 
     def __sub__(self, other: PortRanges) -> PortRanges:
+        """Return the ports of this set that are not in `other`."""
         rest: list[tuple[int, int]] = []
         cuts = list(other.spans)
         for begin, end in self.spans:
@@ -122,7 +123,7 @@ class PortRanges:
     @classmethod
     def __get_pydantic_core_schema__(cls, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
         return core_schema.no_info_plain_validator_function(
-            cls._validate, serialization=core_schema.to_string_ser_schema()
+            cls._parse_parameter, serialization=core_schema.to_string_ser_schema()
         )
 
     @classmethod
@@ -130,7 +131,7 @@ class PortRanges:
         return {"type": ["string", "integer", "array"]}
 
     @classmethod
-    def _validate(cls, value: Any) -> PortRanges:
+    def _parse_parameter(cls, value: Any) -> PortRanges:
         if isinstance(value, PortRanges):
             return value
         return cls.parse(",".join(map(str, value)) if isinstance(value, list) else str(value))

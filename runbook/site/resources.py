@@ -51,13 +51,13 @@ def parse_resources(text: str | None, default_role: str = "*") -> dict[tuple[str
         except (KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
             raise ValueError("not a JSON list of resources, each with name, type and value") from error
     resources: dict[tuple[str, str], Value] = {}
-    for name, colon, value_text in _entries(text):
+    for name, colon, value_text in _split_entries(text):
         match = re.fullmatch(r"\s*([^()\s]+)\s*(?:\(\s*([^()]+?)\s*\))?\s*", name)
         value = parse_value(value_text)
         if not colon or match is None or isinstance(value, str):
             entry = f"{name}{colon}{value_text}".strip()
             raise ValueError(f"{entry!r} is not a resource such as cpus:4 or ports:[8401-8599,8601-9100]")
-        _add(resources, (match[1], match[2] or default_role), value)
+        _add_resource(resources, (match[1], match[2] or default_role), value)
     return resources
 
 
@@ -65,7 +65,7 @@ def resources_of_json(items: Iterable[Mapping[str, Any]], default_role: str = "*
     """Parse a list of Resource objects: the JSON form of the flag, or `*_resources_full` in the state."""
     resources: dict[tuple[str, str], Value] = {}
     for item in items:
-        _add(resources, (str(item["name"]), str(item.get("role", default_role))), value_of_json(item))
+        _add_resource(resources, (str(item["name"]), str(item.get("role", default_role))), value_of_json(item))
     return resources
 
 
@@ -91,19 +91,20 @@ def parse_attributes(text: str | None) -> dict[str, Value | str]:
     Raises ValueError if Mesos would refuse the flag.
     """
     attributes = {}
-    for name, _, value in _entries(text or ""):
+    for name, _, value in _split_entries(text or ""):
         if not name.strip() or not value.strip():
             raise ValueError(f"{name.strip()!r} is not an attribute such as rack:r1")
         attributes[name.strip()] = parse_value(value)
     return attributes
 
 
-def _entries(text: str) -> Iterator[tuple[str, str, str]]:
+def _split_entries(text: str) -> Iterator[tuple[str, str, str]]:
     """Yield name, colon and value of each entry of a flag."""
     return (part.partition(":") for part in re.split(r"[;\n]", text) if part.strip())
 
 
-def _add(resources: dict[tuple[str, str], Value], key: tuple[str, str], value: Value) -> None:
+def _add_resource(resources: dict[tuple[str, str], Value], key: tuple[str, str], value: Value) -> None:
+    """Add `value` to `resources[key]` in place, unless the sum is empty. Raises ValueError if the types differ."""
     match resources.get(key), value:
         case None, _:
             total = value

@@ -31,7 +31,7 @@ class RoleFacts:
     disk: Mapping[str, float] = field(default_factory=dict)
     package: str | None = None  # the field with the name of its RPM package
     tools: tuple[str, ...] = ()  # the programs that it needs on a host, in addition to those that every host needs
-    # the section of the document that creates the role's container. The container's parameters are in the section of
+    # the section of the 2016 guide that creates the role's container. The container's parameters are in the section of
     # the parameter file that has the name of the role.
     created_in: str = ""
     caption: str = ""  # the line below the title in the topology; `site` is the site

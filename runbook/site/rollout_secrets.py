@@ -15,7 +15,7 @@ _MARATHON = "4"
 
 
 def check_rollout_secrets(site: Site, chapters: Iterable[str]) -> None:
-    """Like `Site.check_secrets`, and with the secrets of the apps if one of the chapters deploys an own app.
+    """Raise ParameterError if a secret that the chapters need cannot be resolved, including those of own apps.
 
     `Site.check_secrets` leaves those out, because operations open chapters without deploying their apps.
     """
@@ -35,16 +35,17 @@ def register_secrets(site: Site) -> None:
 def secret_references(site: Site) -> Iterator[SecretReference]:
     """Yield all references to secrets in the parameters."""
     yield from references(site.model_dump())
-    for text in _texts(site.own):  # their models are not imported, so any text may be a reference
+    for text in _find_strings(site.own):  # their models are not imported, so any text may be a reference
         with contextlib.suppress(SecretError):
             yield SecretReference(text).within(site.file.parent)
 
 
-def _texts(data: object) -> Iterator[str]:
+def _find_strings(data: object) -> Iterator[str]:
+    """Yield every string among the values of JSON-like data, at any depth."""
     if isinstance(data, str):
         yield data
     elif isinstance(data, dict):
-        yield from _texts(list(data.values()))
+        yield from _find_strings(list(data.values()))
     elif isinstance(data, list):
         for item in data:
-            yield from _texts(item)
+            yield from _find_strings(item)

@@ -65,7 +65,7 @@ def violations(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
     refused = {".".join(part for part in location if isinstance(part, str)) for location in file.refused}
     refused = {name.removeprefix("hosts.overrides.") for name in refused}
     for fields, check in _RULES:
-        if not any(_overlap(field, other) for field in fields for other in refused):
+        if not any(_is_overlapping(field, other) for field in fields for other in refused):
             yield from itertools.starmap(file.problem, check(site, file))
 
 
@@ -87,7 +87,7 @@ def later_violations(site: OverridableSite, file: ParameterFile) -> dict[Locatio
     }
 
 
-def _overlap(name: str, other: str) -> bool:
+def _is_overlapping(name: str, other: str) -> bool:
     """Whether two dotted names are equal, or one is a parent of the other."""
     return f"{name}.".startswith(f"{other}.") or f"{other}.".startswith(f"{name}.")
 
@@ -103,8 +103,11 @@ def located_hosts(
 
 
 @rule()
-def _memory_has_one_reading(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """In many countries 2.048 is two thousand and forty-eight. The memory of an app stays as Marathon reads it."""
+def _refuse_ambiguous_memory(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each `mem` such as 2.048, which many countries read as 2048.
+
+    The memory of an app stays as Marathon reads it.
+    """
     for place, written in file.written.items():
         is_memory = place[-1:] == ("mem",) and place[0] != "apps" and place not in file.refused
         if is_memory and re.fullmatch(r"[1-9][0-9]{0,2}\.[0-9]{3}", written):
@@ -116,7 +119,7 @@ def _memory_has_one_reading(site: SiteParameters, file: ParameterFile) -> Iterat
 
 
 @rule("mesos.https", "mesos.ca", "marathon.https_port", "marathon.disable_http", "marathon.ca")
-def _https(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+def _require_https_for_its_settings(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     if site.mesos.ca and not site.mesos.https:
         yield "mesos.ca", "has no effect without HTTPS", "set mesos.https to true, or remove it"
     for field in ("marathon.ca", "marathon.disable_http"):
@@ -149,6 +152,7 @@ def roles_have_what_they_need(site: SiteParameters, file: ParameterFile) -> Iter
 
 @rule("mesos.slave.containerizers")
 def containers_have_docker(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each host that must run containers, and lacks the role docker."""
     for location, host in located_hosts(site, file):
         if "docker" in host.roles:
             continue
@@ -165,6 +169,7 @@ def containers_have_docker(site: OverridableSite, file: ParameterFile) -> Iterat
 
 @rule()
 def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each field of a host that belongs to a role which the host lacks."""
     settings: dict[str, Role] = {"myid": "zookeeper", "observer": "zookeeper"}
     settings |= {of_host.partition(".")[0]: role for role, (_, of_host) in DECLARED_IN.items()}
     for location, host in located_hosts(site, file):
@@ -176,7 +181,10 @@ def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> 
 
 @rule("mesos.version", "mesos.packaging", "marathon.version")
 def hosts_share_their_packaging(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
-    """The flags of a daemon are written to the same files on all hosts."""
+    """Yield a violation for each writable host whose overridden version reads its flags from other files.
+
+    The flags of a daemon are written to the same files on all hosts.
+    """
     message = "this package takes its flags from other places than the site's version"
     hint = "give the host `read_only: true` until both are of one kind"
     for location, host in located_hosts(site, file):
@@ -191,6 +199,7 @@ def hosts_share_their_packaging(site: OverridableSite, file: ParameterFile) -> I
 
 @rule()
 def hosts_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each host that repeats the name or address of an earlier one."""
     for field in ("name", "address"):
         first: dict[str, Location] = {}
         for location, host in located_hosts(site, file):
@@ -211,6 +220,7 @@ def one_registry(site: SiteParameters, file: ParameterFile) -> Iterator[Violatio
 
 @rule("hosts.roles")
 def myids_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each ZooKeeper member that has the id of an earlier one."""
     members: dict[int, str] = {}
     for (location, host), myid in zip(located_hosts(site, file, "zookeeper"), site.member_ids, strict=True):
         if (*location, "myid") in file.refused:
@@ -222,22 +232,24 @@ def myids_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Viol
 
 @rule("hosts.roles", "hosts.observer", "zookeeper.allow_even")
 def zookeeper_majority(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation if too few members vote, or, without `allow_even`, only one or an even number."""
     members = site.having("zookeeper")
     voting = [host for host in members if not host.observer]
     if len(voting) < min(2, len(members)):
         message = f"{plural(len(voting), 'voting member')}: ZooKeeper needs at least 2 to accept observers"
         yield "hosts", message, "remove `observer: true` from some zookeeper hosts"
     elif not site.zookeeper.allow_even:
-        yield from _even(len(voting), "zookeeper", "zookeeper.allow_even")
+        yield from _refuse_even_count(len(voting), "zookeeper", "zookeeper.allow_even")
 
 
 @rule("hosts.roles", "mesos.master.allow_even")
 def master_majority(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     if not site.mesos.master.allow_even:
-        yield from _even(len(site.having("mesos_master")), "mesos_master", "mesos.master.allow_even")
+        yield from _refuse_even_count(len(site.having("mesos_master")), "mesos_master", "mesos.master.allow_even")
 
 
-def _even(count: int, role: Role, permission: str) -> Iterator[Violation]:
+def _refuse_even_count(count: int, role: Role, permission: str) -> Iterator[Violation]:
+    """Yield a violation if `count` is 1, or even and not 0. `permission` names the parameter that allows it."""
     if not count or (count > 1 and count % 2):
         return
     message = f"{count} {role} hosts tolerate no more failures ({(count - 1) // 2}) than {count - 1} would"
@@ -251,7 +263,7 @@ def unit_has_no_blanks(site: OverridableSite, file: ParameterFile) -> Iterator[V
     for location, host in located_hosts(site, file, "zookeeper"):
         for name in ("home", "data_dir", "log_dir", "pid_dir"):
             if site.zookeeper.start_at_boot and " " in getattr(site.on(host).zookeeper, name):
-                place, _ = _given(file, location, f"zookeeper.{name}")
+                place, _ = _locate_field_to_correct(file, location, f"zookeeper.{name}")
                 message = "the unit of zookeeper.start_at_boot cannot have a path with a blank"
                 yield place, message, "name a link to the directory, or start ZooKeeper by your own unit"
 
@@ -259,7 +271,7 @@ def unit_has_no_blanks(site: OverridableSite, file: ParameterFile) -> Iterator[V
 # flags and settings
 
 
-def _declarations(
+def _list_declared_sections(
     site: SiteParameters, file: ParameterFile
 ) -> Iterator[tuple[DaemonRole, Location, dict[str, Any], dict[str, Any]]]:
     """Yield each `flags` and `settings` of the file: daemon, location, values, and the values that it adds to."""
@@ -272,10 +284,13 @@ def _declarations(
 
 @rule()
 def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Elsewhere, a key without a value means the same as no key, or an empty section."""
+    """Yield a violation for each key without a value where `null` would remove or disable something.
+
+    Elsewhere, a key without a value means the same as no key, or an empty section.
+    """
     if not file.omitted:
         return
-    sections = {location for _, location, _, _ in _declarations(site, file)}
+    sections = {location for _, location, _, _ in _list_declared_sections(site, file)}
     for place in file.omitted:
         match place:
             case ("zookeeper", "lock_path"):
@@ -292,7 +307,8 @@ def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> It
 
 @rule()
 def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    for role, location, settings, inherited in _declarations(site, file):
+    """Yield a violation for each flag or setting that is refused, misread by YAML, or conflicts with another."""
+    for role, location, settings, inherited in _list_declared_sections(site, file):
         if not settings:
             continue
         for name, value in settings.items():
@@ -300,7 +316,7 @@ def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> I
             if file.is_refused(place) or place in file.omitted:
                 continue
             written = file.written.get(place, value)
-            if refusal := why_refused(role, name, value) or _conflict(site, role, name, value):
+            if refusal := why_refused(role, name, value) or _find_parameter_conflict(site, role, name, value):
                 yield place, *refusal
             elif isinstance(value, str) and written.lower() != value.lower():
                 yield place, f"YAML reads {written} as the number {value}", "put the value in quotes"
@@ -310,7 +326,7 @@ def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> I
                 yield (*location, named[0]), message, "remove or change one of them"
 
 
-def _conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> tuple[str, str] | None:
+def _find_parameter_conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> tuple[str, str] | None:
     """Return message and hint if a declared setting contradicts another parameter."""
     if role == "docker":
         if name != "insecure-registries":
@@ -336,7 +352,7 @@ def entries_as_found_are_valid(site: SiteParameters, file: ParameterFile) -> Ite
 
 
 @later_rule
-def _flags_as_found_are_usable(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+def _refuse_unusable_found_flags(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     yield from as_found.malformed_flags(site)
     for place in file.omitted:
         match place:
@@ -348,7 +364,7 @@ def _flags_as_found_are_usable(site: SiteParameters, file: ParameterFile) -> Ite
 # ports
 
 
-def _given(file: ParameterFile, host: Location, *fields: str) -> tuple[Location, str]:
+def _locate_field_to_correct(file: ParameterFile, host: Location, *fields: str) -> tuple[Location, str]:
     """Return the place and name of the field to correct for a host.
 
     That is the first field that the host overrides, or else the first that the file gives, or else the last.
@@ -360,11 +376,12 @@ def _given(file: ParameterFile, host: Location, *fields: str) -> tuple[Location,
 
 @rule(*PORTS)
 def ports_differ(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each port on which two services of one host would listen."""
     clashes: dict[tuple[Location, int, str], list[str]] = defaultdict(list)
     for location, host in located_hosts(site, file):
         for (first, port), (second, other) in itertools.combinations(site.listening(host).items(), 2):
             if port == other:
-                place, field = _given(file, location, second, first)
+                place, field = _locate_field_to_correct(file, location, second, first)
                 clashes[place, port, first if field == second else second].append(host.name)
     for (place, port, holder), names in clashes.items():
         message = f"port {port} is already used by {holder} on {', '.join(names)}"
@@ -373,12 +390,13 @@ def ports_differ(site: OverridableSite, file: ParameterFile) -> Iterator[Violati
 
 @rule("mesos.slave.ports", *PORTS)
 def ports_are_not_offered(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each service's port that the slave on the same host would offer to tasks."""
     offered: dict[tuple[Location, str, int, PortRanges], list[str]] = defaultdict(list)
     for location, host in located_hosts(site, file, "mesos_slave"):
         ranges = site.on(host).mesos.slave.ports
         for field, port in site.listening(host).items():
             if port in ranges:
-                place, _ = _given(file, location, "mesos.slave.ports", field)
+                place, _ = _locate_field_to_correct(file, location, "mesos.slave.ports", field)
                 offered[place, field, port, ranges].append(host.name)
     taken = PortRanges.of(port for _, _, port, _ in offered)
     for (place, field, port, ranges), names in offered.items():
@@ -393,11 +411,12 @@ def ports_are_not_offered(site: OverridableSite, file: ParameterFile) -> Iterato
 
 @rule("open_ports", *PORTS)
 def public_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each public port of a role that is outside `open_ports`."""
     for location, host in located_hosts(site, file):
         for field in filter(None, (ROLES[role].public_port for role in host.roles)):
             if (port := site.on(host).value(field)) not in site.open_ports:
                 yield (
-                    _given(file, location, field, "open_ports")[0],
+                    _locate_field_to_correct(file, location, field, "open_ports")[0],
                     f"{field} {port} is outside open_ports {site.open_ports}: it is not reachable from outside the "
                     "cluster",
                     "choose a port within open_ports, or add this port to open_ports if the firewall allows it",
@@ -406,7 +425,8 @@ def public_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterato
 
 @rule("open_ports", "mesos.slave.ports")
 def offered_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
-    for place, ranges in _offered_ports(site, file).items():
+    """Yield a violation for each `mesos.slave.ports` that exceeds `open_ports`."""
+    for place, ranges in _locate_offered_ports(site, file).items():
         if ranges - site.open_ports:
             yield (
                 place if place in file.lines else "open_ports",
@@ -418,9 +438,10 @@ def offered_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterat
 
 @rule("mesos.slave.ports")
 def two_ports_are_no_range(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each `mesos.slave.ports` that is a list of two numbers, and so may mean a range."""
     for place, ranges in {
         as_location("mesos.slave.ports"): site.mesos.slave.ports,
-        **_offered_ports(site, file),
+        **_locate_offered_ports(site, file),
     }.items():
         numbers = [file.written.get((*place, position)) for position in range(2)]
         if all(numbers) and len(ranges) == len(ranges.spans) == 2:
@@ -429,7 +450,7 @@ def two_ports_are_no_range(site: OverridableSite, file: ParameterFile) -> Iterat
             yield place, message, f'write "{first}-{last}" for the range, or "{first},{last}" for two ports'
 
 
-def _offered_ports(site: OverridableSite, file: ParameterFile) -> dict[Location, PortRanges]:
+def _locate_offered_ports(site: OverridableSite, file: ParameterFile) -> dict[Location, PortRanges]:
     """Return each value of `mesos.slave.ports` that a slave has, by its place."""
     field = "mesos.slave.ports"
     of_site = as_location(field)
@@ -485,7 +506,7 @@ def web_ui_reaches_registry(site: SiteParameters, file: ParameterFile) -> Iterat
 
 @rule("images", "artifacts", *UPLOADS)
 def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Check that each image or package that the file names is declared. Chapters check the default names."""
+    """Yield a violation for each undeclared image or artifact that the file names. Chapters check the defaults."""
     for field, (_, section) in UPLOADS.items():
         name, declared = site.value(field), getattr(site, section)
         by_default = field == "zookeeper.artifact" and name == "zookeeper"  # the hosts may have it already
@@ -495,7 +516,10 @@ def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[
 
 @rule()
 def archives_have_a_version(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """An image without an archive is never loaded, so it keeps the name under which it runs."""
+    """Yield a violation for each image with an archive whose tag names no version.
+
+    An image without an archive is never loaded, so it keeps the name under which it runs.
+    """
     images = file.data.get("images")  # `site` lacks all images if one is refused
     for key, image in images.items() if isinstance(images, dict) else ():
         place = ("images", key, "tag")
@@ -515,6 +539,7 @@ def mysql_runs_on_a_slave(site: SiteParameters, file: ParameterFile) -> Iterator
 
 @rule("mysql.instances", "mysql.host_port", "mysql.volume", "mesos.slave.ports")
 def mysql_instances_do_not_collide(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """Yield violations if MySQL has several instances, or a fixed host port that its slave does not offer."""
     mysql, ranges = site.mysql, site.mesos.slave.ports
     if slaves := site.having("mesos_slave"):
         ranges = site.on(mysql.host or slaves[0]).mesos.slave.ports
@@ -533,6 +558,7 @@ def mysql_instances_do_not_collide(site: OverridableSite, file: ParameterFile) -
 
 @rule("mysql.mem", "mysql.user", "mysql.database")
 def mysql_starts(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield violations if MySQL has too little memory, the user root, or a system database."""
     if site.mysql.mem <= MYSQL_DOES_NOT_START:
         message = f"MySQL does not start with {MYSQL_DOES_NOT_START} MB (section 6.3)"
         yield "mysql.mem", message, "set 1024, the default"

@@ -1,8 +1,8 @@
 """The sections of a parameter file as pydantic models, and the values that follow from them.
 
-Defaults are the values of the source document; numbers in parentheses are its sections. Where the document's value does
-not work, the default is a corrected one, with the reason. The comment on a field is its description in the reference
-of the documentation (docs/reference.py).
+Defaults are the values of the 2016 guide; numbers in parentheses are its sections. Where the guide's value does not
+work, the default is a corrected one, with the reason. The comment on a field is its description in the reference of the
+documentation (docs/reference.py).
 """
 
 from __future__ import annotations
@@ -119,8 +119,8 @@ Gate = Literal[
 GATES: tuple[Gate, ...] = get_args(Gate)
 
 
-def _known_gate(name: str, info: ValidationInfo) -> str:
-    """Accept a gate of the runbook, or one that the file lists under `own_gates`."""
+def _require_known_gate(name: str, info: ValidationInfo) -> str:
+    """Return `name` if it is a gate of the runbook, or the file lists it under `own_gates`. Raises a `refusal`."""
     listed = getattr(info.context, "data", {}).get("own_gates")
     known = [*GATES, *(gate for gate in listed if isinstance(gate, str))] if isinstance(listed, list) else GATES
     if name not in known:  # without a guess: approving the wrong gate is disruptive
@@ -130,14 +130,14 @@ def _known_gate(name: str, info: ValidationInfo) -> str:
     return name
 
 
-def _not_built_in(name: str) -> str:
+def _refuse_built_in_gate(name: str) -> str:
     if name in GATES:
         raise refusal(f"{name} is a gate of the runbook", "remove it here")
     return name
 
 
-GateName = Annotated[str, AfterValidator(_known_gate)]
-OwnGate = Annotated[Slug, AfterValidator(_not_built_in)]
+GateName = Annotated[str, AfterValidator(_require_known_gate)]
+OwnGate = Annotated[Slug, AfterValidator(_refuse_built_in_gate)]
 
 
 class Parameters(BaseModel):
@@ -152,23 +152,23 @@ class Parameters(BaseModel):
         if not isinstance(data, dict) or None not in data.values():
             return data
         empty = (name for name, value in data.items() if value is None and name in cls.model_fields)
-        return data | {name: _empty(cls.model_fields[name].annotation) for name in empty}
+        return data | {name: _make_empty_value(cls.model_fields[name].annotation) for name in empty}
 
 
-def _empty(kind: Any) -> Any:
+def _make_empty_value(kind: Any) -> Any:
     """Return the empty value of a section, mapping or list; None for other types."""
     if get_origin(kind) is dict or (isinstance(kind, type) and issubclass(kind, BaseModel)):
         return {}
     return [] if get_origin(kind) is tuple else None
 
 
-def _not_empty(items: tuple[Any, ...]) -> tuple[Any, ...]:
+def _require_not_empty(items: tuple[Any, ...]) -> tuple[Any, ...]:
     if not items:
         raise refusal("the list is empty", "list at least one")
     return items
 
 
-def _unique(items: tuple[Any, ...]) -> tuple[Any, ...]:
+def _require_unique(items: tuple[Any, ...]) -> tuple[Any, ...]:
     if repeated := [item for item, count in Counter(items).items() if count > 1]:
         raise refusal(f"{', '.join(map(str, repeated))} listed more than once", "list each once")
     return items
@@ -244,7 +244,7 @@ class HostParameters(Parameters):
     name: Slug  # the name in tables, records and messages
     address: Address  # the address for SSH, which its services also advertise as ip and hostname (0.2, 2.2.4)
     # the services that the host runs
-    roles: Annotated[tuple[Role, ...], AfterValidator(_not_empty), AfterValidator(_unique)]
+    roles: Annotated[tuple[Role, ...], AfterValidator(_require_not_empty), AfterValidator(_require_unique)]
     ssh: SshParameters = SshParameters()
     read_only: Switch = False  # plan, apply and verify leave this host out; quorums still count it
     # parameters that have another value on this host, by their dotted names, such as {mesos.slave.work_dir: /data}
@@ -330,7 +330,7 @@ class MesosMasterParameters(DaemonParameters):
     allow_even: Switch = False
 
 
-def _containerizers(text: str) -> str:
+def _check_containerizers(text: str) -> str:
     names = text.split(",")
     if not set(names) <= {"docker", "mesos"} or len(set(names)) < len(names):
         raise refusal(f"{text!r} is not a list of containerizers", "write docker,mesos without blanks, or one of them")
@@ -344,7 +344,7 @@ class MesosSlaveParameters(DaemonParameters):
     # sandboxes and state; not /tmp/mesos, the default of 0.28.0, from which files are removed while tasks run
     work_dir: LastingPath = "/var/lib/mesos"
     # how tasks run; the default of Mesos is `mesos` alone, with which chapters 5 and 6 do not work
-    containerizers: Annotated[str, AfterValidator(_containerizers)] = "docker,mesos"
+    containerizers: Annotated[str, AfterValidator(_check_containerizers)] = "docker,mesos"
     # time to start a task; the default of Mesos is one minute, too short for loading an image
     executor_registration_timeout: Duration = "5mins"
     # the ports for tasks (3.3). [8400-9100] would include the ports of the registry and its web UI.
@@ -355,7 +355,7 @@ class MesosSlaveParameters(DaemonParameters):
     allow_cgroup_v2: Switch = False  # accept hosts with only cgroup v2, on which Apache's releases do not start
 
 
-def _cluster(text: str) -> str:
+def _check_cluster_name(text: str) -> str:
     # Mesos reads the value of a flag that begins with file:// from that file (stout, flags/fetch.hpp).
     if not text or text != text.strip() or text.startswith("file://") or len(text) > 255:
         hint = "use 1 to 255 characters, without blanks at the ends, and not file://"
@@ -372,7 +372,9 @@ class MesosParameters(Parameters):
     # null: `apache` from 1.5 on if the release is a plain number, as in 1.11.0-1.el7
     packaging: Literal["mesosphere", "apache"] | None = None
     zk_path: ZnodePath = "/mesos"  # the znode of the masters (1.1)
-    cluster: Annotated[str, AfterValidator(_cluster)] | None = None  # the name of the cluster in the master's web UI
+    cluster: Annotated[str, AfterValidator(_check_cluster_name)] | None = (
+        None  # the name of the cluster in the master's web UI
+    )
     # `user:password` in the ZooKeeper URL of the masters, for a cluster that has it there
     zk_digest: SecretReference | None = None
     credentials: SecretReference | None = None  # `user:password`, if masters or slaves ask HTTP clients for it
@@ -394,7 +396,7 @@ class SyslogParameters(Parameters):
     config: HostPath = "/etc/rsyslog.d/mesos.conf"  # the file with the rules
     log_dir: HostPath = "/var/log/mesos"  # the directory of the log files
     # the names under which the programs log; each gets a file of its own
-    programs: Annotated[tuple[Slug, ...], AfterValidator(_unique)] = (
+    programs: Annotated[tuple[Slug, ...], AfterValidator(_require_unique)] = (
         "marathon",
         "chronos",
         "mesos-master",
@@ -541,26 +543,26 @@ class ApprovalParameters(Parameters):
     gate: GateName  # the name of the gate
     reason: str = ""  # why the consequences are accepted, for the record
     until: Day | None = None  # the last day, in UTC, on which the approval counts; null: no limit
-    hosts: Annotated[tuple[str, ...], AfterValidator(_unique)] = ()  # the only hosts it covers; empty: all
+    hosts: Annotated[tuple[str, ...], AfterValidator(_require_unique)] = ()  # the only hosts it covers; empty: all
     plan: Sha256 | None = None  # the only plan it covers, as the message of the refused gate shows it
 
     @model_validator(mode="before")
     @classmethod
-    def _named(cls, data: Any, info: ValidationInfo) -> Any:
-        return {"gate": _known_gate(data, info)} if isinstance(data, str) else data
+    def _expand_gate_name(cls, data: Any, info: ValidationInfo) -> Any:
+        return {"gate": _require_known_gate(data, info)} if isinstance(data, str) else data
 
     def __str__(self) -> str:
         return self.gate
 
 
-def _one_or_more(value: object) -> object:
+def _wrap_in_list(value: object) -> object:
     """Read a single subject as a list of one."""
     if isinstance(value, list):
         return value
     return [value]
 
 
-def _not_blank(text: str) -> str:
+def _require_reason_text(text: str) -> str:
     if not text.strip():
         raise refusal("the reason is empty", "write why the warning is accepted")
     return text
@@ -571,8 +573,8 @@ class AcceptedWarning(Parameters):
 
     id: str  # the id of the warning, which the check prints in brackets
     # the host, app or part that it is about, or a list of them; empty: it names none
-    subject: Annotated[tuple[str, ...], BeforeValidator(_one_or_more, json_schema_input_type=str | list[str])] = ()
-    reason: Annotated[str, AfterValidator(_not_blank)]  # why it is accepted
+    subject: Annotated[tuple[str, ...], BeforeValidator(_wrap_in_list, json_schema_input_type=str | list[str])] = ()
+    reason: Annotated[str, AfterValidator(_require_reason_text)]  # why it is accepted
     until: Day | None = None  # the last day, in UTC, on which it is accepted; null: no limit
 
     @property
@@ -581,7 +583,7 @@ class AcceptedWarning(Parameters):
         return self.subject or ("",)
 
 
-def _for_each_gate(value: object) -> object:
+def _expand_to_all_gates(value: object) -> object:
     """Expand a single number of approvers to a mapping that has this number for every gate."""
     return value if isinstance(value, dict) else dict.fromkeys(GATES, value)
 
@@ -641,7 +643,8 @@ defines.
 """
 
 
-def _document_apps() -> dict[str, AppDefinition]:
+def _build_demonstration_apps() -> dict[str, AppDefinition]:
+    """Return the two example apps of the 2016 guide, which are the default of `apps`."""
     return {
         "hello": {  # 4.3
             "cmd": 'while true; do ( echo "HTTP/1.0 200 Ok"; echo; echo "Hello World" ) | nc -l $PORT; done',
@@ -664,7 +667,7 @@ class SiteParameters(Parameters):
 
     name: Slug  # part of the names of record directories
     ssh: SshParameters = SshParameters()
-    hosts: Annotated[tuple[HostParameters, ...], AfterValidator(_not_empty)]  # the hosts of the cluster (0.2)
+    hosts: Annotated[tuple[HostParameters, ...], AfterValidator(_require_not_empty)]  # the hosts of the cluster (0.2)
     zookeeper: ZooKeeperParameters = ZooKeeperParameters()
     mesos: MesosParameters = MesosParameters()
     syslog: SyslogParameters = SyslogParameters()
@@ -680,7 +683,7 @@ class SiteParameters(Parameters):
     # repositories and of missing files of `images` and `artifacts`; null: none
     software: LocalPath | None = None
     # Marathon apps by id (4.3, 5.3). The default, the two demonstrations, applies only without `app_files`.
-    apps: dict[AppId, AppDefinition] = Field(default_factory=_document_apps)
+    apps: dict[AppId, AppDefinition] = Field(default_factory=_build_demonstration_apps)
     # more apps: files, directories or globs. A file holds an app, a group, a list, or a saved answer of Marathon.
     app_files: tuple[LocalPath, ...] = ()
     improvements: ImprovementParameters = ImprovementParameters()
@@ -691,17 +694,17 @@ class SiteParameters(Parameters):
     # whether a line that leaves `flags` or `settings` brings back what the host had before it
     revert_removed_settings: Switch = False
     # gates that are approved in advance, for runs without a person
-    approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_unique)] = ()
+    approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_require_unique)] = ()
     require_reason: Switch = False  # whether an approval needs a reason
     # how many persons must approve a gate; in the file, one number stands for all gates
-    approvers: Annotated[dict[GateName, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
+    approvers: Annotated[dict[GateName, Literal[1, 2]], BeforeValidator(_expand_to_all_gates)] = dict.fromkeys(GATES, 1)
     allowed_signers: LocalPath | None = None  # the keys of the second approvers, in the format of ssh-keygen
     notify: str | None = None  # a command that is run when a record closes, or mailto:ADDRESS
     accepted_warnings: tuple[AcceptedWarning, ...] = ()  # warnings of the daily check that raise no alarm
     # the resource of the fleet's workers that reach this site (`runbook fleet worker --reaches`); null: none
     worker: Slug | None = None
     # the gates of your own chapters and operations, so that `approvals` and `approvers` may name them
-    own_gates: Annotated[tuple[OwnGate, ...], AfterValidator(_unique)] = ()
+    own_gates: Annotated[tuple[OwnGate, ...], AfterValidator(_require_unique)] = ()
     own: dict[Slug, OwnValues] = {}  # a section for each of your own chapters, which validates it
 
     _reverted: Mapping[tuple[str, DaemonRole], Mapping[str, Any]] = PrivateAttr(default_factory=dict)

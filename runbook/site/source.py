@@ -51,15 +51,15 @@ class ParameterFile:
         Its line is that of the value, or, if the file lacks the value, of the nearest mapping or list around it.
         """
         location = as_location(location)
-        line = next((self.lines[place] for place in _outwards(location) if place in self.lines), 0)
+        line = next((self.lines[place] for place in _walk_outwards(location) if place in self.lines), 0)
         name = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
         return Problem(self.path, line, name.removeprefix("."), message, hint)
 
     def refuse(self, location: Location, message: str, hint: str) -> None:
         """Record a problem with a value that cannot be used. Raises ParameterError once the file has too many."""
-        self._add(location, self.problem(location, message, hint))
+        self._record_problem(location, self.problem(location, message, hint))
 
-    def _add(self, location: Location, problem: Problem) -> None:
+    def _record_problem(self, location: Location, problem: Problem) -> None:
         self.problems.append(problem)
         self.refused.add(location)
         if len(self.problems) >= MOST_PROBLEMS:
@@ -68,7 +68,7 @@ class ParameterFile:
             raise ParameterError([ending, *self.problems])
 
     def refuse_value(self, location: Location, value: object, message: str, hint: str) -> None:
-        """Like `refuse`, but name a character of the key or value that only looks like ASCII: the likely cause."""
+        """Record a problem as `refuse` does. If the key or value has a look-alike of ASCII, name that as the cause."""
         texts = [text for text in (*location[-1:], value) if isinstance(text, str)]
         if character := characters.lookalike("".join(texts)):
             cause, hint = characters.describe_lookalike(character)
@@ -78,7 +78,7 @@ class ParameterFile:
     def refuse_duplicate(self, location: Location, line: int) -> None:
         """Record that the key at a location occurs again in `line`."""
         message = f"duplicate key, first used in line {self.lines[location]}"
-        self._add(location, replace(self.problem(location, message, "remove one of the two"), line=line))
+        self._record_problem(location, replace(self.problem(location, message, "remove one of the two"), line=line))
 
     def accepts_key(self, location: Location, key: str | None, line: int) -> bool:
         """Whether a key of the mapping at a location is visible text; if not, record the problem."""
@@ -96,7 +96,10 @@ class ParameterFile:
         return False
 
     def number(self, text: str, location: Location, convert: Callable[[str], float]) -> float | None:
-        """Return the number that is written at a location; None, with a problem, if programs may disagree on it."""
+        """Return the number in `text`, and store its spelling in `written`.
+
+        If programs may disagree on it, record a problem and return None.
+        """
         if len(text) > LONGEST_NUMBER:
             problem = f"the number has {len(text)} characters", "write a smaller number, or put it in quotes"
         elif not _NUMBER.fullmatch(text) or (convert is int and not text.lstrip("+-").isdigit()):
@@ -113,7 +116,7 @@ class ParameterFile:
 
     def is_refused(self, location: Location) -> bool:
         """Whether a value, or something that contains it, is refused."""
-        return bool(self.refused) and any(place in self.refused for place in _outwards(location))
+        return bool(self.refused) and any(place in self.refused for place in _walk_outwards(location))
 
     def gives(self, name: str) -> bool:
         """Whether the file has a value for a field, so that its default does not apply."""
@@ -125,7 +128,7 @@ def as_location(name: Location | str) -> Location:
     return tuple(name.split(".")) if isinstance(name, str) else name
 
 
-def _outwards(location: Location) -> Iterator[Location]:
+def _walk_outwards(location: Location) -> Iterator[Location]:
     return (location[:length] for length in range(len(location), -1, -1))
 
 
@@ -152,13 +155,13 @@ def read_text(path: Path, largest: int = LARGEST_FILE) -> str:
         return decode(content, comments=True)
     except NotText as error:
         message, hint = error.message, error.hint
-        if message == "not UTF-8 text" and (character := _in_gb18030(content.split(b"\n")[error.line - 1])):
+        if message == "not UTF-8 text" and (character := _find_gb18030_character(content.split(b"\n")[error.line - 1])):
             message += f", and its encoding cannot be known: in GB18030 or GBK, the line contains '{character}'"
             hint += "; if that character is right: iconv -f GB18030 -t UTF-8"
         raise unreadable(path, error.line, message, hint) from None
 
 
-def _in_gb18030(line: bytes) -> str | None:
+def _find_gb18030_character(line: bytes) -> str | None:
     """Return the first character beyond ASCII that a line has in GB18030; None if it is no such text."""
     text = line.decode("gb18030", "replace")
     character = next((char for char in text if not char.isascii()), None)

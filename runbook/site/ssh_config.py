@@ -74,13 +74,13 @@ class Directive:
     def expand(self, text: str, tokens: Mapping[str, str]) -> str:
         """Return `text` with each `%x` replaced by `tokens[x]`. Raises ParameterError for another token."""
 
-        def value(token: re.Match[str]) -> str:
+        def look_up_token(token: re.Match[str]) -> str:
             if token[1] != "%" and token[1] not in tokens:
                 known = " ".join(f"%{name}" for name in tokens)
                 raise self.error(f"unknown token {token[0]}", f"write %% for a percent sign; known here: {known}")
             return tokens.get(token[1], "%")
 
-        return re.sub("%(.?)", value, text)
+        return re.sub("%(.?)", look_up_token, text)
 
 
 @dataclass
@@ -216,14 +216,14 @@ class SshConfig:
             files = [(file, file.parent) for file in (path, SYSTEM) if os.path.lexists(file)]
         else:
             files = [(path, base)]
-        self._files = [_read(file, directory, 0) for file, directory in files]
-        self._directives = [directive for file in self._files for directive in _flattened(file)]
+        self._files = [_read_directives(file, directory, 0) for file, directory in files]
+        self._directives = [directive for file in self._files for directive in _flatten_includes(file)]
         _refuse_unknown(self._directives)
         self._has_final = any(
             criterion == "final"
             for directive in self._directives
             if directive.name == "match"
-            for _, criterion, _ in _criteria(directive)
+            for _, criterion, _ in _parse_match_criteria(directive)
         )
         self._statuses: dict[str, bool] = {}
         included = (file for directive in self._directives for file in directive.included)
@@ -260,14 +260,15 @@ class SshConfig:
         """
         options = Options(alias, user, port)
         for file in self._files:
-            self._apply(file, options)
-        options.final_name = _canonical(options)
+            self._collect_options(file, options)
+        options.final_name = _canonicalize_hostname(options)
         if self._has_final or options.enabled("canonicalizehostname"):
             for file in self._files:
-                self._apply(file, options)
+                self._collect_options(file, options)
         return options
 
-    def _apply(self, directives: Sequence[Directive], options: Options) -> None:
+    def _collect_options(self, directives: Sequence[Directive], options: Options) -> None:
+        """Add to `options.directives` the lines whose Host or Match block applies. Runs `Match exec` commands."""
         active, host = True, options.final_name or options.alias
         for directive in self._blocks[id(directives)].concerning(host):
             name = directive.name
@@ -275,24 +276,25 @@ class SshConfig:
                 active = _host_matches(directive.words, host)
             elif name == "match":
                 active = all(
-                    self._holds(directive, criterion, argument, options) != negated
-                    for negated, criterion, argument in _criteria(directive)
+                    self._is_criterion_met(directive, criterion, argument, options) != negated
+                    for negated, criterion, argument in _parse_match_criteria(directive)
                 )
             elif active and name == "include":
                 for file in directive.included:
-                    self._apply(file, options)
+                    self._collect_options(file, options)
             elif active and (name in USED or name in OTHER_TRUST):
                 key = "proxy" if name in ("proxyjump", "proxycommand") else name
                 options.directives.setdefault(key, []).append(directive)
 
-    def _holds(self, directive: Directive, criterion: str, argument: str, options: Options) -> bool:
+    def _is_criterion_met(self, directive: Directive, criterion: str, argument: str, options: Options) -> bool:
+        """Return whether one criterion of a Match line holds for the host. For `exec`, run its command."""
         match criterion:
             case "all":
                 return True
             case "canonical" | "final":
                 return options.final_name is not None
             case "exec":
-                return self._succeeds(directive, options.command(directive, argument))
+                return self._run_match_command(directive, options.command(directive, argument))
             case "host":
                 return matches(argument.lower(), options.hostname.lower())
             case "originalhost":
@@ -300,7 +302,11 @@ class SshConfig:
         subjects = {"user": options.user, "localuser": getpass.getuser(), "tagged": options.word("tag")}
         return matches(argument, subjects[criterion])
 
-    def _succeeds(self, directive: Directive, command: str) -> bool:
+    def _run_match_command(self, directive: Directive, command: str) -> bool:
+        """Run a `Match exec` command on this machine, and return whether it succeeded.
+
+        The result is cached. Raises ParameterError if it cannot run or does not end.
+        """
         if command not in self._statuses:
             quiet = subprocess.DEVNULL
             try:
@@ -362,7 +368,7 @@ def _host_matches(patterns: Sequence[str], name: str) -> bool:
     return matches(",".join(pattern for pattern in patterns if "," not in pattern), name)
 
 
-def _canonical(options: Options) -> str:
+def _canonicalize_hostname(options: Options) -> str:
     """Return the host name in lower case, with the first of CanonicalDomains in which it exists."""
     name, directive = options.hostname.lower(), options.first("canonicalizehostname")
     if directive is None or not options.enabled(directive.name) or re.fullmatch(r"[\d.]+|.*:.*", name):
@@ -388,7 +394,7 @@ def _canonical(options: Options) -> str:
 # syntax
 
 
-def _read(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
+def _read_directives(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
     """Return the directives of a file. `base` is the directory of relative names in Include."""
     text = read_regular(path, LARGEST).decode("utf-8-sig", errors="surrogateescape")
     status = path.stat()
@@ -402,14 +408,14 @@ def _read(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
             continue
         keyword = re.sub(r'^(\w*)"(\w+)"$', r"\1\2", parts[1])  # strdelim in misc.c
         bare = Directive(path, number, keyword, parts[2])
-        words = _words(bare)
-        included = tuple(_included(bare, words, base, depth)) if bare.name == "include" else ()
+        words = _split_arguments(bare)
+        included = tuple(_read_included_files(bare, words, base, depth)) if bare.name == "include" else ()
         directives.append(Directive(path, number, bare.keyword, bare.text, words, included))
-        _validate(directives[-1])
+        _validate_directive(directives[-1])
     return tuple(directives)
 
 
-def _words(directive: Directive) -> tuple[str, ...]:
+def _split_arguments(directive: Directive) -> tuple[str, ...]:
     """Return the arguments without their quotes, up to a comment."""
 
     def unquoted(part: re.Match[str]) -> str:
@@ -427,7 +433,10 @@ def _words(directive: Directive) -> tuple[str, ...]:
     return tuple(words)
 
 
-def _included(directive: Directive, patterns: Sequence[str], base: Path, depth: int) -> Iterator[tuple[Directive, ...]]:
+def _read_included_files(
+    directive: Directive, patterns: Sequence[str], base: Path, depth: int
+) -> Iterator[tuple[Directive, ...]]:
+    """Yield the directives of each file that an Include line matches. Raises ParameterError."""
     for pattern in patterns:
         for name in sorted(glob.glob(os.path.join(glob.escape(str(base)), os.path.expanduser(pattern)))):
             if depth >= DEEPEST:
@@ -435,19 +444,20 @@ def _included(directive: Directive, patterns: Sequence[str], base: Path, depth: 
             if os.path.isdir(name) or not os.path.exists(name):
                 continue
             try:
-                yield _read(Path(name), base, depth + 1)
+                yield _read_directives(Path(name), base, depth + 1)
             except OSError as error:
                 raise directive.error(f"{name} cannot be read: {error.strerror}", "correct the file") from error
 
 
-def _flattened(directives: Sequence[Directive]) -> Iterator[Directive]:
+def _flatten_includes(directives: Sequence[Directive]) -> Iterator[Directive]:
     for directive in directives:
         yield directive
         for file in directive.included:
-            yield from _flattened(file)
+            yield from _flatten_includes(file)
 
 
-def _validate(directive: Directive) -> None:
+def _validate_directive(directive: Directive) -> None:
+    """Raise ParameterError if a directive that the runbook evaluates has a missing or invalid value."""
     name, words = directive.name, directive.words
     if name not in USED:
         return
@@ -464,10 +474,10 @@ def _validate(directive: Directive) -> None:
     if name == "canonicalizemaxdots" and not re.fullmatch("[0-9]{1,9}", words[0]):
         raise directive.error(f"{words[0]!r} is not a number", "write decimal digits")
     if name == "match":
-        _criteria(directive)
+        _parse_match_criteria(directive)
 
 
-def _criteria(directive: Directive) -> list[tuple[bool, str, str]]:
+def _parse_match_criteria(directive: Directive) -> list[tuple[bool, str, str]]:
     """Return the criteria of a Match line: whether each is negated, its name, and its argument."""
     criteria, words = [], iter(directive.words)
     for word in words:

@@ -53,18 +53,19 @@ class _Resolver:
     ssh: SshParameters
 
     def host(self, alias: str) -> Route:
-        options = self._options(alias, self.ssh)
-        route = self._route(options, self.ssh.key)
+        """Return the route to the host `alias`, through `ssh.gateway` or else the configuration's proxy."""
+        options = self._look_up_options(alias, self.ssh)
+        route = self._build_direct_route(options, self.ssh.key)
         if via := self.ssh.gateway:
-            gateway = self._options(via.address, via)
-            return replace(route, jump=self._proxied(self._route(gateway, via.key), gateway, 1))
-        return self._proxied(route, options, 0)
+            gateway = self._look_up_options(via.address, via)
+            return replace(route, jump=self._add_proxy(self._build_direct_route(gateway, via.key), gateway, 1))
+        return self._add_proxy(route, options, 0)
 
-    def _options(self, alias: str, given: SshParameters | GatewayParameters) -> Options:
+    def _look_up_options(self, alias: str, given: SshParameters | GatewayParameters) -> Options:
         user = given.user if "user" in given.model_fields_set else None
         return self.config.options(alias, user, given.port if "port" in given.model_fields_set else None)
 
-    def _route(self, options: Options, key: Path | None) -> Route:
+    def _build_direct_route(self, options: Options, key: Path | None) -> Route:
         """Return the route without its jump host or proxy."""
         if (revoked := options.first("revokedhostkeys")) and revoked.words[0].lower() != "none":
             raise revoked.error("not supported", "list these keys as @revoked in known_hosts")
@@ -73,17 +74,17 @@ class _Resolver:
             options.hostname,
             options.user,
             options.port,
-            known_hosts=(self.ssh.known_hosts,) if given else _known_hosts(options),
-            identity_files=(key,) if key else _files(options, "identityfile"),
+            known_hosts=(self.ssh.known_hosts,) if given else _list_known_hosts_files(options),
+            identity_files=(key,) if key else _list_option_paths(options, "identityfile"),
             identities_only=key is not None or options.enabled("identitiesonly"),
-            certificate_files=_files(options, "certificatefile"),
-            agent=_agent(options),
+            certificate_files=_list_option_paths(options, "certificatefile"),
+            agent=_find_agent_socket(options),
             host_key_alias=options.word("hostkeyalias").lower() or None,
-            other_trust=_other_trust(options),
+            other_trust=_list_other_trust_options(options),
             connect_timeout=options.connect_timeout,
         )
 
-    def _proxied(self, route: Route, options: Options, depth: int) -> Route:
+    def _add_proxy(self, route: Route, options: Options, depth: int) -> Route:
         """Return the route with its ProxyCommand, or with the hosts of its ProxyJump.
 
         Only the first of these hosts is reached by its own ProxyJump or ProxyCommand, as with `ssh -J`.
@@ -100,12 +101,12 @@ class _Resolver:
             raise proxy.error(f"the jump hosts form a loop at {options.alias}", hint)
         jump = None
         for text in options.command(proxy, proxy.words[0], _PROXY_TOKENS).split(","):
-            hop = self._hop(proxy, text)
-            plain = self._route(hop, None)
-            jump = replace(plain, jump=jump) if jump else self._proxied(plain, hop, depth + 1)
+            hop = self._look_up_jump_host(proxy, text)
+            plain = self._build_direct_route(hop, None)
+            jump = replace(plain, jump=jump) if jump else self._add_proxy(plain, hop, depth + 1)
         return replace(route, jump=jump)
 
-    def _hop(self, directive: Directive, text: str) -> Options:
+    def _look_up_jump_host(self, directive: Directive, text: str) -> Options:
         hop = _HOP.fullmatch(text)
         if hop is None or (hop["port"] and not port_number(hop["port"])):
             raise directive.error(f"{text!r} is not a jump host", "write [USER@]HOST[:PORT], with commas between hosts")
@@ -113,38 +114,42 @@ class _Resolver:
         return self.config.options(hop["literal"] or hop["name"], hop["user"], port)
 
 
-def _files(options: Options, name: str) -> tuple[Path, ...]:
+def _list_option_paths(options: Options, name: str) -> tuple[Path, ...]:
     lines = options.directives.get(name, ())
-    paths = (_path(line, line.words[0], options) if line.words[0] != "none" else Path(os.devnull) for line in lines)
+    paths = (
+        _expand_path(line, line.words[0], options) if line.words[0] != "none" else Path(os.devnull) for line in lines
+    )
     return tuple(dict.fromkeys(paths))
 
 
-def _known_hosts(options: Options) -> tuple[Path, ...]:
+def _list_known_hosts_files(options: Options) -> tuple[Path, ...]:
+    """Return the user's and the global known_hosts files, as configured or by default; /dev/null for none."""
     paths: list[Path] = []
     for name, defaults in _KNOWN_HOSTS.items():
         if line := options.first(name):
-            paths += [_path(line, word, options) for word in line.words if word.lower() != "none"]
+            paths += [_expand_path(line, word, options) for word in line.words if word.lower() != "none"]
         else:
             paths += [Path(default).expanduser() for default in defaults]
     return tuple(paths) or (Path(os.devnull),)
 
 
-def _other_trust(options: Options) -> tuple[str, ...]:
+def _list_other_trust_options(options: Options) -> tuple[str, ...]:
     lines = (options.first(name) for name in OTHER_TRUST)
     active = (line for line in lines if line and line.words and line.words[0].lower() not in OTHER_TRUST[line.name])
     return tuple(f"{line.keyword} ({line.file}:{line.line})" for line in active)
 
 
-def _agent(options: Options) -> str | None:
+def _find_agent_socket(options: Options) -> str | None:
+    """Return the socket that IdentityAgent names: None for $SSH_AUTH_SOCK, empty for no agent."""
     line = options.first("identityagent")
     if line is None or (word := line.words[0]) == "SSH_AUTH_SOCK":
         return None
     if re.fullmatch(r"\$\w+", word):
         return os.environ.get(word[1:], "")
-    return "" if word == "none" else str(_path(line, word, options))
+    return "" if word == "none" else str(_expand_path(line, word, options))
 
 
-def _path(directive: Directive, word: str, options: Options) -> Path:
+def _expand_path(directive: Directive, word: str, options: Options) -> Path:
     """Return a path with `~`, tokens and `${VARIABLE}` expanded."""
 
     def variable(reference: re.Match[str]) -> str:

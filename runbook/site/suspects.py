@@ -31,7 +31,7 @@ def suspects(site: Site, subjects: Collection[str], diffs: Iterable[str], error:
     """Return the values that `error` mentions, or else all that `diffs` write. `subjects`: failed hosts and apps."""
     changes = [_Diff.of(diff) for diff in dict.fromkeys(diffs)]
     candidates = []
-    for value in _values(site, subjects):
+    for value in _list_candidate_values(site, subjects):
         changed = any(diff.sets(value) for diff in changes)
         mentioned = changed and value.is_named_in(error)
         if value.is_distinctive and any(diff.adds(value) for diff in changes):  # perhaps under another name, as a port
@@ -78,13 +78,15 @@ class _Diff:
 
     @classmethod
     def of(cls, text: str) -> _Diff:
-        def having(sign: str) -> set[str]:
+        """Parse a diff into its added and removed lines. A line that is both does not count as added."""
+
+        def collect_lines(sign: str) -> set[str]:
             lines = (
                 line for line in text.splitlines() if line.startswith(sign) and not line.startswith(f"{sign * 3} ")
             )
             return {line[1:].strip(" ,") for line in lines}  # JSON gains a comma in the line before a new one
 
-        return cls(text, having("+") - having("-"), having("-"))
+        return cls(text, collect_lines("+") - collect_lines("-"), collect_lines("-"))
 
     def adds(self, value: _Value) -> bool:
         return any(map(value.occurs_in, self.added)) and not any(map(value.occurs_in, self.removed))
@@ -104,26 +106,27 @@ def _has_word(text: str, pattern: str) -> bool:
     return re.search(rf"(?<![a-z0-9])(?<![a-z0-9][-.]){pattern}(?![-.]?\w)", text, re.IGNORECASE) is not None
 
 
-def _values(site: Site, subjects: Collection[str]) -> Iterator[_Value]:
+def _list_candidate_values(site: Site, subjects: Collection[str]) -> Iterator[_Value]:
     """Yield the values that the files have for the daemons, and for these hosts and apps."""
     file = site.source
     for name in _OF_SITE:
-        yield from _leaves(file, (name,), file.data.get(name))
+        yield from _list_scalar_values(file, (name,), file.data.get(name))
     for position, host in enumerate(file.data.get("hosts", ())):
         if host["name"] in subjects:
             for name in _OF_HOST:
-                yield from _leaves(file, ("hosts", position, name), host.get(name))
+                yield from _list_scalar_values(file, ("hosts", position, name), host.get(name))
     for app in site.app_declarations:
         if f"/{app.key}" in subjects:
-            yield from _leaves(app.file, app.location, {**app.definition, "id": None})
+            yield from _list_scalar_values(app.file, app.location, {**app.definition, "id": None})
 
 
-def _leaves(file: ParameterFile, location: Location, data: object) -> Iterator[_Value]:
+def _list_scalar_values(file: ParameterFile, location: Location, data: object) -> Iterator[_Value]:
+    """Yield each scalar in `data`, at any depth, that has a line in `file`."""
     if isinstance(data, dict):
         for key, item in data.items():
-            yield from _leaves(file, (*location, key), item)
+            yield from _list_scalar_values(file, (*location, key), item)
     elif isinstance(data, list):
         for position, item in enumerate(data):
-            yield from _leaves(file, (*location, position), item)
+            yield from _list_scalar_values(file, (*location, position), item)
     elif isinstance(data, str | int | float) and location in file.lines:
         yield _Value(file, location, str(data))

@@ -34,18 +34,18 @@ class NotATime(ValueError):
 
 
 def read_time(text: str, now: datetime, zone: tzinfo | None) -> tuple[datetime, bool]:
-    """Return the moment of a day, a day with a time, or an age; and whether `zone` was assumed for it.
+    """Parse a date, a date with a time, or an age. Return the moment, and whether `zone` was assumed for it.
 
-    None is the zone of this machine. Only with it may the day be `today`, `yesterday` or left out. A day alone is its
-    beginning. Raises NotATime.
+    `zone=None` means local time, which `today`, `yesterday` and a bare time require. A date alone means its beginning.
+    Raises NotATime.
     """
     words = " ".join(text.lower().split())
     try:
-        if (age := _age(words)) is not None:
+        if (age := _parse_age(words)) is not None:
             return (now - age).astimezone(zone), False
         match = _CALENDAR.fullmatch(words)
         if match and (match["date"] or (zone is None and (match["day"] or match["clock"]))):
-            return _moment(text, match, now, zone), not (match["name"] or match["offset"])
+            return _build_moment(text, match, now, zone), not (match["name"] or match["offset"])
     except NotATime:
         raise
     except (ValueError, OverflowError) as error:
@@ -53,7 +53,8 @@ def read_time(text: str, now: datetime, zone: tzinfo | None) -> tuple[datetime, 
     raise NotATime(f"{text!r} is not a time")
 
 
-def _age(words: str) -> timedelta | None:
+def _parse_age(words: str) -> timedelta | None:
+    """Return the length of an age such as `3 days ago`; None if the text is no age, or has the ambiguous unit `m`."""
     match = _AGE.fullmatch(words)
     if match is None or match["unit"] == "m":  # minutes or months
         return None
@@ -63,21 +64,22 @@ def _age(words: str) -> timedelta | None:
     return int(match["count"]) * _LENGTHS[unit]
 
 
-def _moment(text: str, match: re.Match[str], now: datetime, zone: tzinfo | None) -> datetime:
+def _build_moment(text: str, match: re.Match[str], now: datetime, zone: tzinfo | None) -> datetime:
+    """Return the moment of a `_CALENDAR` match, in the zone that it names, or else in `zone`. Raises NotATime."""
     clock = time.fromisoformat(re.sub(r"^(?=\d:)", "0", match["clock"] or "00:00"))
     if match["offset"]:
-        zone = _offset(text, match, clock)
+        zone = _parse_offset(text, match, clock)
     elif match["name"] in ("utc", "gmt", "z"):
         zone = UTC
     elif match["name"]:
         zone = None
-    moment = datetime.combine(_day(match["day"], now.astimezone(zone).date()), clock, zone)
+    moment = datetime.combine(_parse_day(match["day"], now.astimezone(zone).date()), clock, zone)
     if zone is None:
-        return _on_this_machine(text, moment, match["name"])
+        return _localize(text, moment, match["name"])
     return moment
 
 
-def _day(word: str | None, today: date) -> date:
+def _parse_day(word: str | None, today: date) -> date:
     if word is None or word == "today":
         return today
     if word == "yesterday":
@@ -85,8 +87,11 @@ def _day(word: str | None, today: date) -> date:
     return date.fromisoformat(word.upper())
 
 
-def _offset(text: str, match: re.Match[str], clock: time) -> tzinfo:
-    """Return the zone of an offset, unless that may be a time of day, its minutes, or the end of a range."""
+def _parse_offset(text: str, match: re.Match[str], clock: time) -> tzinfo:
+    """Return the time zone of a matched UTC offset.
+
+    Raises NotATime if no zone has it, or if it may be a time of day, its minutes, or the end of a range.
+    """
     word = match["offset"]
     hours, minutes = int(word[1:3]), int(word[3:].lstrip(":") or 0)
     offset = timedelta(hours=hours, minutes=minutes)
@@ -104,8 +109,11 @@ def _offset(text: str, match: re.Match[str], clock: time) -> tzinfo:
     return timezone(offset)
 
 
-def _on_this_machine(text: str, moment: datetime, name: str | None) -> datetime:
-    """Return a time in this machine's zone. The names of other zones are not unique: CST has three meanings."""
+def _localize(text: str, moment: datetime, name: str | None) -> datetime:
+    """Return the naive `moment` in this machine's zone. Raises NotATime if it is ambiguous, or `name` is another zone.
+
+    The names of other zones are not unique: CST has three meanings.
+    """
     readings = {datetime.fromtimestamp(moment.replace(fold=fold).timestamp(), UTC).astimezone() for fold in (0, 1)}
     readings = {reading for reading in readings if reading.replace(tzinfo=None) == moment}
     if name:

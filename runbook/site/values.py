@@ -41,7 +41,7 @@ def shortened(value: object, length: int = 60) -> str:
     return text if len(text) <= length else f"{text[: length - 1]}…"
 
 
-def _matching(pattern: str, kind: str, hint: str) -> AfterValidator:
+def _build_pattern_validator(pattern: str, kind: str, hint: str) -> AfterValidator:
     def check(text: str) -> str:
         if not re.fullmatch(pattern, text, re.ASCII):
             raise refusal(f"{text!r} is not {kind}", hint)
@@ -50,20 +50,21 @@ def _matching(pattern: str, kind: str, hint: str) -> AfterValidator:
     return AfterValidator(check)
 
 
-def _port(number: int) -> int:
+def _check_port(number: int) -> int:
     if not 1 <= number <= 65535:
         raise refusal(f"{shortened(number)} is not a port", "write a number from 1 to 65535")
     return number
 
 
-def _day(value: object) -> date:
+def _parse_day(value: object) -> date:
     try:
         return date.fromisoformat(str(value) if re.fullmatch(r"\d{4}-\d\d-\d\d", str(value), re.ASCII) else "")
     except ValueError:
         raise refusal(f"{shortened(repr(value))} is not a date", "write it as 2026-12-31") from None
 
 
-def _address(text: str) -> str:
+def _normalize_address(text: str) -> str:
+    """Return an IPv4 address, or a host name in lower case. Raises a `refusal` for anything else."""
     try:
         return str(ipaddress.IPv4Address(text))
     except ipaddress.AddressValueError:
@@ -80,7 +81,8 @@ def _address(text: str) -> str:
     return text.lower()
 
 
-def _host_path(text: str) -> str:
+def _check_host_path(text: str) -> str:
+    """Return an absolute, normalized path of safe characters unchanged. Raises a `refusal` for any other."""
     if not text.startswith("/"):
         raise refusal(f"{text!r} is not an absolute path", "begin it with /")
     normal = "/" + posixpath.normpath(text).lstrip("/")
@@ -106,7 +108,8 @@ def is_scratch(path: str) -> bool:
     return f"{path}/".startswith(("/tmp/", "/var/tmp/"))
 
 
-def _lasting_path(text: str, info: ValidationInfo) -> str:
+def _refuse_scratch_path(text: str, info: ValidationInfo) -> str:
+    """Return the path unchanged. Raises a `refusal` if systemd-tmpfiles cleans it, unless `as_found` lists it."""
     found = getattr(info.context, "data", {}).get("as_found")
     if is_scratch(text) and not (isinstance(found, dict) and f"data in {text}" in found):
         raise refusal(
@@ -124,8 +127,13 @@ def checked_path(text: str, base: Path = Path(), *, is_input: bool = False, hint
         raise refusal(error.message, error.hint) from None
 
 
-def _local_path(value: object, info: ValidationInfo, *, is_input: bool = True, hint: str = LOCAL_HINT) -> object:
-    """Validate the text as it is written: a Path has lost its `./` and `//`."""
+def _resolve_local_path(
+    value: object, info: ValidationInfo, *, is_input: bool = True, hint: str = LOCAL_HINT
+) -> object:
+    """Return a path as an absolute one, resolved from the parameter file's directory. Raises a `refusal`.
+
+    The text is validated as it is written: a Path has lost its `./` and `//`.
+    """
     if not isinstance(value, str | Path):
         return value
     if not Path(value).name:
@@ -134,11 +142,11 @@ def _local_path(value: object, info: ValidationInfo, *, is_input: bool = True, h
     return Path(os.path.abspath(checked_path(str(value), base, is_input=is_input, hint=hint)))
 
 
-def _store_path(value: object, info: ValidationInfo) -> object:
-    return _local_path(value, info, is_input=False, hint=STORE_HINT)
+def _resolve_store_path(value: object, info: ValidationInfo) -> object:
+    return _resolve_local_path(value, info, is_input=False, hint=STORE_HINT)
 
 
-def _no_private_key(value: object) -> object:
+def _refuse_private_key(value: object) -> object:
     if isinstance(value, str) and re.search("AGE-SECRET-KEY-|PRIVATE KEY-----", value, re.IGNORECASE):
         hint = "remove it from this file; `recipients` takes public keys, and `identity` the path of a file"
         raise refusal("this is a private key", hint)
@@ -150,7 +158,7 @@ def is_public_key(text: str) -> bool:
     return re.fullmatch(r"age1\w+|ssh-\S+ .+", text) is not None
 
 
-def _notification(text: str) -> str:
+def _check_notification(text: str) -> str:
     try:
         if text:  # empty: none
             notify_syntax.split(text)
@@ -159,13 +167,13 @@ def _notification(text: str) -> str:
     return text
 
 
-def _recipient(text: str, info: ValidationInfo) -> str:
+def _resolve_recipient(text: str, info: ValidationInfo) -> str:
     if is_public_key(text):
         return text
-    return str(_local_path(text, info))
+    return str(_resolve_local_path(text, info))
 
 
-def _keep_count(number: int) -> int:
+def _check_keep_count(number: int) -> int:
     if number < -1:
         raise refusal(f"{shortened(number)} is not a number of backups", "write 0 or more, or -1 for all")
     return number
@@ -176,7 +184,7 @@ PERIOD = r"(\d{1,4}[ymwdhH])+"
 PERIOD_HINT = "write years, months, weeks, days and hours as y, m, w, d and h, for instance 2d or 1y6m"
 
 
-def _image_name(text: str) -> str:
+def _check_image_name(text: str) -> str:
     component = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
     domain = r"(?:[A-Za-z0-9.-]+:\d+/|[A-Za-z0-9-]+\.[A-Za-z0-9.-]+/)?"
     version = r"(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?"
@@ -233,19 +241,19 @@ def as_megabytes(value: object) -> object:
     return int(megabytes) if megabytes.is_integer() else megabytes
 
 
-def _megabytes(value: object) -> object:
+def _parse_megabytes(value: object) -> object:
     if isinstance(megabytes := as_megabytes(value), str):
         raise refusal("expected a number, got a string", MEMORY_HINT)
     return megabytes
 
 
-def _plain_punctuation(text: str) -> str:
+def _require_ascii_punctuation(text: str) -> str:
     if lookalike(text):
         raise refusal(f"{text!r} is not a user name", "use ASCII punctuation")
     return text
 
 
-def _no_shell_syntax(text: str) -> str:
+def _refuse_shell_syntax(text: str) -> str:
     if special := re.search(r"[`;&|<>(){}\[\]*?]|\$(?!\Z)", text):  # useradd(8) allows $ at the end
         raise refusal(f"{text!r} is not a user name", f"remove {special[0]!r}, which a shell would interpret")
     return text
@@ -253,121 +261,154 @@ def _no_shell_syntax(text: str) -> str:
 
 Slug = Annotated[
     str,
-    _matching(r"(?=.{1,63}\Z)[a-z0-9]+([-_][a-z0-9]+)*", "a plain name", "use a-z and 0-9, with - or _ between them"),
+    _build_pattern_validator(
+        r"(?=.{1,63}\Z)[a-z0-9]+([-_][a-z0-9]+)*", "a plain name", "use a-z and 0-9, with - or _ between them"
+    ),
 ]
 """A name for file names, tables and keys."""
 
-AppId = Annotated[str, _matching(_APP_ID, "the id of a Marathon app", APP_ID_HINT)]
+AppId = Annotated[str, _build_pattern_validator(_APP_ID, "the id of a Marathon app", APP_ID_HINT)]
 """A Marathon app's id, for instance `centos-marathon` or `group/app`."""
 
 Port = Annotated[
-    int, Field(strict=True), AfterValidator(_port), WithJsonSchema({"type": "integer", "minimum": 1, "maximum": 65535})
+    int,
+    Field(strict=True),
+    AfterValidator(_check_port),
+    WithJsonSchema({"type": "integer", "minimum": 1, "maximum": 65535}),
 ]
 
-Address = Annotated[str, AfterValidator(_address)]
+Address = Annotated[str, AfterValidator(_normalize_address)]
 """An IPv4 address, or a host name in lower case. (Mesos 0.28 does not support IPv6.)"""
 
 User = Annotated[
     str,
-    _matching(
+    _build_pattern_validator(
         r"[^-\s:\\\"'][^\s:\\\"']{0,254}",
         "a user name",
         "use no blanks, colons, quotes and backslashes, and no - at its beginning",
     ),
-    AfterValidator(_plain_punctuation),
+    AfterValidator(_require_ascii_punctuation),
 ]
 """A login name. A colon would end it in passwd(5), htpasswd and HTTP basic authentication."""
 
-SystemUser = Annotated[User, AfterValidator(_no_shell_syntax)]
+SystemUser = Annotated[User, AfterValidator(_refuse_shell_syntax)]
 """The name of an account on a host."""
 
 
-def _with_domain(value: object, as_system_user: Callable[[object], str]) -> str:
+def _allow_domain_user(value: object, as_system_user: Callable[[object], str]) -> str:
     if isinstance(value, str) and re.fullmatch(r"\w[\w.-]{0,62}\\\w[\w.-]{0,190}", value, re.ASCII):
         return value
     return as_system_user(value)
 
 
-LoginUser = Annotated[SystemUser, WrapValidator(_with_domain)]
+LoginUser = Annotated[SystemUser, WrapValidator(_allow_domain_user)]
 """The account for SSH. It may also be one of a Windows domain: the domain, a backslash, and the name."""
 
-Alias = Annotated[str, _matching(r"\w[\w.+-]{0,254}", "an alias of ssh_config", "write the name in its Host line")]
+Alias = Annotated[
+    str, _build_pattern_validator(r"\w[\w.+-]{0,254}", "an alias of ssh_config", "write the name in its Host line")
+]
 
-HostPath = Annotated[str, AfterValidator(_host_path)]
+HostPath = Annotated[str, AfterValidator(_check_host_path)]
 """An absolute, normalized POSIX path on a host."""
 
-LastingPath = Annotated[str, AfterValidator(_host_path), AfterValidator(_lasting_path)]
+LastingPath = Annotated[str, AfterValidator(_check_host_path), AfterValidator(_refuse_scratch_path)]
 """The path of a directory on a host whose content must persist: not below /tmp."""
 
-LocalPath = Annotated[Path, BeforeValidator(_local_path)]
+LocalPath = Annotated[Path, BeforeValidator(_resolve_local_path)]
 """An absolute path on this machine. In a parameter file it may be relative to that file, or begin with `~`."""
 
-StorePath = Annotated[Path, BeforeValidator(_store_path)]
+StorePath = Annotated[Path, BeforeValidator(_resolve_store_path)]
 """Likewise, the directory of the backups."""
 
-KeyFile = Annotated[LocalPath, BeforeValidator(_no_private_key)]
+KeyFile = Annotated[LocalPath, BeforeValidator(_refuse_private_key)]
 """The path of a private key. The key itself is refused, because parameters are copied to every record."""
 
-Recipient = Annotated[str, BeforeValidator(_no_private_key), AfterValidator(_recipient)]
+Recipient = Annotated[str, BeforeValidator(_refuse_private_key), AfterValidator(_resolve_recipient)]
 """A public key of age or SSH, or the `LocalPath` of a file with such keys."""
 
-Notification = Annotated[str, AfterValidator(_notification)]
+Notification = Annotated[str, AfterValidator(_check_notification)]
 """A command, quoted as in a shell, or `mailto:` with addresses."""
 
-KeepCount = Annotated[int, Field(strict=True), AfterValidator(_keep_count)]
+KeepCount = Annotated[int, Field(strict=True), AfterValidator(_check_keep_count)]
 ItemPattern = Annotated[
     str,
-    _matching(
+    _build_pattern_validator(
         r"[^\n]*[.:*][^\n]*", "a table or a data directory", "write DATABASE.TABLE or HOST:PATH; * fits any text"
     ),
 ]
-Period = Annotated[str, _matching(PERIOD, "a period", PERIOD_HINT)]
+Period = Annotated[str, _build_pattern_validator(PERIOD, "a period", PERIOD_HINT)]
 
 SettingName = Annotated[
-    str, _matching(r"[A-Za-z0-9_.*?-]+", "the name of a setting", "write it as in the file; * and ? match any text")
+    str,
+    _build_pattern_validator(
+        r"[A-Za-z0-9_.*?-]+", "the name of a setting", "write it as in the file; * and ? match any text"
+    ),
 ]
 
 ZnodePath = Annotated[
-    str, _matching(r"(/[A-Za-z0-9][A-Za-z0-9._-]*)+", "the path of a znode", "write /NAME, for instance /mesos")
+    str,
+    _build_pattern_validator(
+        r"(/[A-Za-z0-9][A-Za-z0-9._-]*)+", "the path of a znode", "write /NAME, for instance /mesos"
+    ),
 ]
 
 Package = Annotated[
-    str, _matching(r"[A-Za-z0-9][A-Za-z0-9._+-]*", "the name of an RPM package", "write it as for `rpm -q`")
+    str,
+    _build_pattern_validator(r"[A-Za-z0-9][A-Za-z0-9._+-]*", "the name of an RPM package", "write it as for `rpm -q`"),
 ]
 Version = Annotated[
-    str, _matching(r"[A-Za-z0-9][A-Za-z0-9._+~:-]*", "a version", "write it as `rpm -q` or the program prints it")
+    str,
+    _build_pattern_validator(
+        r"[A-Za-z0-9][A-Za-z0-9._+~:-]*", "a version", "write it as `rpm -q` or the program prints it"
+    ),
 ]
 Sha256 = Annotated[
-    str, _matching(r"[0-9a-f]{64}", "a SHA-256", "write the 64 digits that `sha256sum FILE` prints, in lower case")
+    str,
+    _build_pattern_validator(
+        r"[0-9a-f]{64}", "a SHA-256", "write the 64 digits that `sha256sum FILE` prints, in lower case"
+    ),
 ]
-ImageTag = Annotated[str, AfterValidator(_image_name)]
+ImageTag = Annotated[str, AfterValidator(_check_image_name)]
 """A Docker image, `[REGISTRY/]NAME[:TAG]`. A rule requires a version of those that have an archive."""
 
-Day = Annotated[date, BeforeValidator(_day)]
+Day = Annotated[date, BeforeValidator(_parse_day)]
 
 DURATION_UNIT = "(ns|us|ms|secs|mins|hrs|days|weeks)"
 Duration = Annotated[
-    str, _matching(rf"\d{{1,9}}(\.\d{{1,9}})?{DURATION_UNIT}", "a duration of Mesos", "write, for instance, 5mins")
+    str,
+    _build_pattern_validator(
+        rf"\d{{1,9}}(\.\d{{1,9}})?{DURATION_UNIT}", "a duration of Mesos", "write, for instance, 5mins"
+    ),
 ]
 Attribute = Annotated[
-    str, _matching(r"[A-Za-z0-9_/][A-Za-z0-9_/.-]*", "an attribute value", "use letters, digits and _ / . -")
+    str,
+    _build_pattern_validator(r"[A-Za-z0-9_/][A-Za-z0-9_/.-]*", "an attribute value", "use letters, digits and _ / . -"),
 ]
 AttributeName = Annotated[
-    str, _matching(r"[A-Za-z0-9_][A-Za-z0-9_.-]*", "the name of a slave attribute", "use letters, digits and _ . -")
+    str,
+    _build_pattern_validator(
+        r"[A-Za-z0-9_][A-Za-z0-9_.-]*", "the name of a slave attribute", "use letters, digits and _ . -"
+    ),
 ]
 FlagName = Annotated[
-    str, _matching(r"[A-Za-z_][A-Za-z0-9_]*", "the name of a flag or variable", "write, for instance, rate_limits")
+    str,
+    _build_pattern_validator(
+        r"[A-Za-z_][A-Za-z0-9_]*", "the name of a flag or variable", "write, for instance, rate_limits"
+    ),
 ]
 DropIn = Annotated[
     str,
-    _matching(
+    _build_pattern_validator(
         r"[A-Za-z0-9][A-Za-z0-9_.@-]*\.(conf|service|socket)",
         "the file name of a drop-in",
         "write, for instance, http-proxy.conf",
     ),
 ]
 Identifier = Annotated[
-    str, _matching(r"[A-Za-z_][A-Za-z0-9_]{0,31}", "an SQL identifier", "use letters, digits and _, at most 32")
+    str,
+    _build_pattern_validator(
+        r"[A-Za-z_][A-Za-z0-9_]{0,31}", "an SQL identifier", "use letters, digits and _, at most 32"
+    ),
 ]
 Count = Annotated[int, Field(strict=True, ge=1, le=2**31 - 1)]
 """A whole number from 1 to the largest int of Java, the limit of ZooKeeper and Marathon."""
@@ -378,7 +419,7 @@ Cpus = Annotated[float, Field(strict=True, ge=LEAST, le=100_000, allow_inf_nan=F
 Megabytes = Annotated[
     float,
     Field(strict=True, ge=1, le=10**9, allow_inf_nan=False),
-    BeforeValidator(_megabytes),
+    BeforeValidator(_parse_megabytes),
     WithJsonSchema({"type": ["number", "string"], "minimum": 1, "pattern": r"^[0-9.]+ ?[MGTmgt][Ii]?[Bb]?$"}),
 ]
 _IN_ANY_CASE = re.sub("[a-z]", lambda letter: f"[{letter[0]}{letter[0].upper()}]", "|".join(_SWITCHES))

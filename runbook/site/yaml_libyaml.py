@@ -59,18 +59,19 @@ class _Composer:
         self._anchors: dict[str, YamlNode] = {}
 
     def document(self) -> YamlNode:
-        self._expect(yaml.StreamStartEvent, yaml.DocumentStartEvent)
-        root = self._node(self._next_event(), depth=1, in_brackets=False)
-        self._expect(yaml.DocumentEndEvent, yaml.StreamEndEvent)
+        self._expect_events(yaml.StreamStartEvent, yaml.DocumentStartEvent)
+        root = self._build_node(self._next_event(), depth=1, in_brackets=False)
+        self._expect_events(yaml.DocumentEndEvent, yaml.StreamEndEvent)
         if isinstance(root, ScalarNode):
             raise _Unusual
         return root
 
-    def _expect(self, *kinds: type) -> None:
+    def _expect_events(self, *kinds: type) -> None:
         if not all(isinstance(self._next_event(), kind) for kind in kinds):
             raise _Unusual
 
-    def _node(self, event: Any, depth: int, in_brackets: bool) -> YamlNode:
+    def _build_node(self, event: Any, depth: int, in_brackets: bool) -> YamlNode:
+        """Return the node that begins with `event`, consuming its events and storing its anchors. Raises _Unusual."""
         if event.anchor is not None:
             self._check_anchor(event)
         if isinstance(event, yaml.AliasEvent):
@@ -83,38 +84,39 @@ class _Composer:
         end = event.end_mark.index
         if isinstance(event, yaml.ScalarEvent):
             style = event.style or ""
-            kind = _scalar_kind(event.value, style, in_brackets)
-            return self._anchored(ScalarNode(kind, event.value, line, event.anchor, style, end))
+            kind = _classify_scalar(event.value, style, in_brackets)
+            return self._register_anchor(ScalarNode(kind, event.value, line, event.anchor, style, end))
         if isinstance(event, yaml.SequenceStartEvent):
-            node = self._anchored(SequenceNode("seq", [], line, event.anchor, bool(event.flow_style)))
-            node.value += self._children(depth + 1, bool(event.flow_style))
+            node = self._register_anchor(SequenceNode("seq", [], line, event.anchor, bool(event.flow_style)))
+            node.value += self._build_children(depth + 1, bool(event.flow_style))
         elif in_brackets and self._text[end - 1] != "{":
             raise _Unusual  # a pair without braces: `["a":b]`
         else:
-            node = self._anchored(MappingNode("map", [], line, event.anchor))
-            children = self._children(depth + 1, bool(event.flow_style))
+            node = self._register_anchor(MappingNode("map", [], line, event.anchor))
+            children = self._build_children(depth + 1, bool(event.flow_style))
             node.value += zip(children, children, strict=True)
             if not all(isinstance(key, ScalarNode) and key.value for key, _ in node.value):
                 raise _Unusual
         return node
 
-    def _children(self, depth: int, in_brackets: bool) -> Iterator[YamlNode]:
+    def _build_children(self, depth: int, in_brackets: bool) -> Iterator[YamlNode]:
         while not isinstance(event := self._next_event(), yaml.CollectionEndEvent):
-            yield self._node(event, depth, in_brackets)
+            yield self._build_node(event, depth, in_brackets)
 
-    def _anchored(self, node: YamlNode) -> YamlNode:
+    def _register_anchor(self, node: YamlNode) -> YamlNode:
         if node.anchor is not None:
             self._anchors[node.anchor] = node
         return node
 
     def _check_anchor(self, event: Any) -> None:
-        """libyaml ends the name of an anchor or alias at punctuation that 1.2 takes for a part of it: `*a:`."""
+        """Raise _Unusual if libyaml ends an anchor or alias at punctuation that 1.2 takes for part of it: `*a:`."""
         end = event.start_mark.index + 1 + len(event.anchor)
         if self._text[end : end + 1] not in " \r\n,]}":
             raise _Unusual
 
 
-def _scalar_kind(text: str, style: str, in_brackets: bool) -> str:
+def _classify_scalar(text: str, style: str, in_brackets: bool) -> str:
+    """Return the YAML 1.2 type of a scalar, such as `int`. Raises _Unusual if the parsers may disagree on it."""
     if style in ("|", ">") and text[:1] in "\n":
         raise _Unusual  # the parsers disagree on the indentation of a block that begins with an empty line
     if style:

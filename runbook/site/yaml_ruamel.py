@@ -24,6 +24,7 @@ class _Scanner(Scanner):
     _REST_IS_EMPTY = re.compile(r"[ \t]*(?:#|\r?\n|\0)")
 
     def scan_to_next_token(self) -> None:
+        """Advance the reader to the next token, also past tabs that are not indentation."""
         reader = self.reader
         super().scan_to_next_token()
         while reader.peek() == "\t":
@@ -47,18 +48,20 @@ def compose(text: str, path: Path) -> YamlNode | None:
         line = text.count("\n", 0, error.position) + 1
         raise unreadable(path, line, characters.describe_hidden(chr(error.character)), "remove the character") from None
     except MaxDepthExceededError as error:
-        raise too_deep(path, _line(error)) from None
+        raise too_deep(path, _get_error_line(error)) from None
     except MarkedYAMLError as error:
-        line = _line(error)
-        raise mistyped(text, path, line) or unreadable(path, line, *_syntax_error(error.problem or "")) from None
+        line = _get_error_line(error)
+        raise mistyped(text, path, line) or unreadable(
+            path, line, *_explain_syntax_error(error.problem or "")
+        ) from None
     except (AssertionError, OverflowError, ValueError):  # ruamel.yaml does not check these before it uses them
         message = "not valid YAML: invalid \\U escape, or unknown version in %YAML"
         raise unreadable(path, 0, message, "correct the escape, or remove the directive") from None
-    return None if root is None else _converted(root, {})
+    return None if root is None else _convert_node(root, {})
 
 
-def _converted(node: nodes.Node, done: dict[int, YamlNode]) -> YamlNode:
-    """Return a node of ruamel.yaml as one of ours. `done` has those that an alias may refer to, by their id."""
+def _convert_node(node: nodes.Node, done: dict[int, YamlNode]) -> YamlNode:
+    """Return a node of ruamel.yaml as a `YamlNode`, and store it in `done` by its id, for aliases to share."""
     if id(node) in done:
         return done[id(node)]
     kind, line = str(node.tag).removeprefix("tag:yaml.org,2002:"), node.start_mark.line + 1
@@ -66,14 +69,14 @@ def _converted(node: nodes.Node, done: dict[int, YamlNode]) -> YamlNode:
         done[id(node)] = ScalarNode(kind, node.value, line, node.anchor, node.style or "", node.end_mark.index)
     elif isinstance(node, nodes.SequenceNode):
         done[id(node)] = sequence = SequenceNode(kind, [], line, node.anchor, bool(node.flow_style))
-        sequence.value += (_converted(item, done) for item in node.value)
+        sequence.value += (_convert_node(item, done) for item in node.value)
     else:
         done[id(node)] = mapping = MappingNode(kind, [], line, node.anchor)
-        mapping.value += ((_converted(key, done), _converted(value, done)) for key, value in node.value)
+        mapping.value += ((_convert_node(key, done), _convert_node(value, done)) for key, value in node.value)
     return done[id(node)]
 
 
-def _line(error: MarkedYAMLError) -> int:
+def _get_error_line(error: MarkedYAMLError) -> int:
     mark = error.problem_mark or error.context_mark
     return mark.line + 1 if mark else 1
 
@@ -97,7 +100,7 @@ def mistyped(text: str, path: Path, line: int) -> ParameterError | None:
     return None
 
 
-def _syntax_error(problem: str) -> tuple[str, str]:
+def _explain_syntax_error(problem: str) -> tuple[str, str]:
     """Return message and hint for a syntax error that ruamel.yaml reports.
 
     Frequent errors are reworded. Undefined aliases and tags are not quoted: they may be secrets that begin with * or !.

@@ -41,7 +41,7 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
     A key `x-…` at the top level that holds an anchor is left out, as in Docker Compose. Problems of single values are
     collected in the result. Raises ParameterError for a text that is not a YAML mapping.
     """
-    root = _compose(text, path)
+    root = _compose_tree(text, path)
     file = ParameterFile(path, lines={(): 1})
     if root is None or root.kind == "null":
         if may_be_empty:
@@ -49,7 +49,7 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
         hint = "write `name` and `hosts`, or create a parameter file with `runbook init` or `runbook adopt`"
         raise unreadable(path, 1, "the file is empty", hint)
     if not isinstance(root, MappingNode) or root.kind != "map":
-        raise _not_a_mapping(text, path, root.line)
+        raise _build_no_mapping_error(text, path, root.line)
     root.value = [(key, value) for key, value in root.value if not _is_template(key, value)]
     file.data = _Builder(file, text, apps=("apps",)).value(root, ())
     return file
@@ -57,7 +57,7 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
 
 def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[ParameterFile, Any]:
     """Return the lines and problems of a YAML file with apps, and its data, of any type. Raises ParameterError."""
-    root = _compose(text, path)
+    root = _compose_tree(text, path)
     file = ParameterFile(path, any_key=any_key)
     return file, None if root is None else _Builder(file, text, apps=()).value(root, ())
 
@@ -66,7 +66,8 @@ def _is_template(key: YamlNode, value: YamlNode) -> bool:
     return isinstance(key.value, str) and key.value.startswith("x-") and value.anchor is not None
 
 
-def _compose(text: str, path: Path) -> YamlNode | None:
+def _compose_tree(text: str, path: Path) -> YamlNode | None:
+    """Return the node tree of a YAML text, by libyaml or else ruamel.yaml; None if empty. Raises ParameterError."""
     if sum(map(text.count, _BEFORE_A_VALUE)) > MOST_YAML_VALUES:
         message = f"more than {MOST_YAML_VALUES:,} values, counted by their punctuation"
         raise unreadable(path, 0, message, "spread the apps over several files")
@@ -77,7 +78,7 @@ def _compose(text: str, path: Path) -> YamlNode | None:
     return yaml_ruamel.compose(text, path)
 
 
-def _not_a_mapping(text: str, path: Path, line: int) -> ParameterError:
+def _build_no_mapping_error(text: str, path: Path, line: int) -> ParameterError:
     from runbook.site.yaml_ruamel import mistyped
 
     hint = "write `key: value` lines at the top level"
@@ -106,15 +107,18 @@ class _Builder:
         self._aliased_values = self._aliased_text = 0
 
     def value(self, node: YamlNode, location: Location, *, in_brackets: bool = False) -> Any:
-        """Return the data of a node; None if it cannot be used. Raises ParameterError if aliases exceed a limit."""
+        """Return the data of a node, or None if it is refused, and record lines and problems in the file.
+
+        Raises ParameterError if aliases exceed a limit.
+        """
         self._file.lines.setdefault(location, node.line)
-        self._count(node, len(location))
+        self._count_aliased(node, len(location))
         kind = node.kind
         if node in self._cut:
             hint = "put the whole value in quotes; if the rest is a key, write `: ` and its value after it"
             return self._file.refuse(location, yaml_commas.CUT, hint)
         if isinstance(node, MappingNode) and kind == "map":
-            return self._mapping(node, location)
+            return self._build_mapping(node, location)
         if isinstance(node, SequenceNode) and kind == "seq":
             for position in yaml_commas.cut_items(node, self._document):
                 hint = "put the whole value in quotes; if the rest is another item, write a blank after the comma"
@@ -123,7 +127,7 @@ class _Builder:
             items = enumerate(node.value)
             return [self.value(item, (*location, place), in_brackets=node.in_brackets) for place, item in items]
         if isinstance(node, ScalarNode) and kind in _TEXTS:
-            return self._text(node, location, in_brackets)
+            return self._build_text(node, location, in_brackets)
         if isinstance(node, ScalarNode) and kind in ("int", "float"):
             return self._file.number(node.value, location, int if kind == "int" else float)
         if isinstance(node, ScalarNode) and kind == "bool" and node.value.lower() in ("true", "false"):
@@ -133,8 +137,8 @@ class _Builder:
             return None
         return self._file.refuse(location, "YAML tags are not supported", "remove the `!…`, or put the value in quotes")
 
-    def _count(self, node: YamlNode, depth: int) -> None:
-        """Enforce the limits on what aliases add."""
+    def _count_aliased(self, node: YamlNode, depth: int) -> None:
+        """Mark a node as built, and count it if it is repeated. Raises ParameterError beyond the limits."""
         if depth > DEEPEST:
             raise too_deep(self._file.path, node.line)
         if id(node) in self._built:
@@ -145,9 +149,10 @@ class _Builder:
             message = f"aliases expand to more than {MOST_ALIASED:,} values or {LARGEST_FILE >> 20} MiB of text"
             raise unreadable(self._file.path, node.line, message, "use fewer aliases inside anchors")
 
-    def _mapping(self, node: MappingNode, location: Location) -> dict[str, Any]:
+    def _build_mapping(self, node: MappingNode, location: Location) -> dict[str, Any]:
+        """Return a mapping node as a dict. Record lines, keys without a value, and problems in the file."""
         data: dict[str, Any] = {}
-        for key_node, value_node in self._entries(node, location, len(location)):
+        for key_node, value_node in self._merge_entries(node, location, len(location)):
             line = key_node.line
             key = key_node.value if _is_text(key_node) else None
             if not self._file.accepts_key(location, key, line) or key is None:
@@ -157,7 +162,7 @@ class _Builder:
                 self._file.refuse_duplicate(place, line)
                 continue
             self._file.lines[place] = line
-            if _is_plain(key_node) and (character := _misread(key) or characters.lookalike(key, of=":,")):
+            if _is_plain(key_node) and (character := _find_lookalike_syntax(key) or characters.lookalike(key, of=":,")):
                 self._refuse_lookalike(place, character)
             elif yaml_commas.is_lone(key_node, value_node, self._document) and re.search("[:=]", key):
                 self._refuse_joined(location, key, line)
@@ -167,8 +172,8 @@ class _Builder:
             data[key] = self.value(value_node, place)
         return data
 
-    def _entries(self, node: MappingNode, location: Location, depth: int) -> list[tuple[YamlNode, YamlNode]]:
-        """Return the keys and values of a mapping, with those that `<<` merges into it.
+    def _merge_entries(self, node: MappingNode, location: Location, depth: int) -> list[tuple[YamlNode, YamlNode]]:
+        """Return a mapping's keys and values, with those that `<<` merges in. Note cut values, and refuse bad merges.
 
         Its own keys take precedence, then those of the earlier mapping (yaml.org/type/merge.html).
         """
@@ -178,20 +183,21 @@ class _Builder:
         taken = {key.value for key, _ in entries if _is_text(key)}
         for key, merged in ((key, value) for key, value in node.value if key.kind == "merge"):
             for other in merged.value if isinstance(merged, SequenceNode) else [merged]:
-                self._count(other, depth + 1)
+                self._count_aliased(other, depth + 1)
                 if not isinstance(other, MappingNode):
                     self._file.lines[*location, "<<"] = key.line
                     self._file.refuse((*location, "<<"), "only mappings can be merged", "write `<<: *ANCHOR`")
                     continue
-                inherited = self._entries(other, location, depth + 1)
+                inherited = self._merge_entries(other, location, depth + 1)
                 for name, value in inherited:
-                    self._count(name, depth)
+                    self._count_aliased(name, depth)
                     if not _is_text(name) or name.value not in taken:
                         entries.append((name, value))
                 taken.update(name.value for name, _ in inherited if _is_text(name))
         return entries
 
-    def _text(self, node: ScalarNode, location: Location, in_brackets: bool) -> str:
+    def _build_text(self, node: ScalarNode, location: Location, in_brackets: bool) -> str:
+        """Return the text of a scalar. Record a problem if it has an invisible or look-alike character."""
         text: str = node.value
         if node.style in ("|", ">") and text.count("\n") == 1:
             text = text.removesuffix("\n")  # one line in a block means that line
@@ -200,7 +206,7 @@ class _Builder:
             self._file.refuse(location, characters.describe_hidden(character), hint)
         elif not node.style and location[-1:] != (_PROSE,):
             comma = characters.lookalike(text, of=",") if in_brackets else None
-            if character := _misread(text) or comma:
+            if character := _find_lookalike_syntax(text) or comma:
                 self._refuse_lookalike(location, character)
         return text
 
@@ -215,7 +221,7 @@ class _Builder:
         self._file.refuse(location, message, f"{hint}; if it is part of the text, put the text in ASCII quotes")
 
 
-def _misread(text: str) -> str | None:
+def _find_lookalike_syntax(text: str) -> str | None:
     """Return a character of an unquoted text that was meant as syntax: a quote around it, or a space at one end."""
     if text.isascii():
         return None
