@@ -21,7 +21,7 @@ START_WARNING = ""
 
 
 def read_disk(self: Disk, fetched: Fetched) -> DiskSpace:
-    return disks._space(fetched.out.splitlines()[1])
+    return disks._parse_df_row(fetched.out.splitlines()[1])
 
 
 def _format_delete_command(rule: FilterRule) -> str:

@@ -1,4 +1,4 @@
-"""What a host had when it was adopted, where that is not what a step would make of the parameters.
+"""Differences from the parameters that a host had when it was adopted, and may keep.
 
 A step asks `host.as_found` about each difference that a working host may have. `adopt` plans the same steps with a
 `FirstReading`, and writes its entries to `as_found` of the parameter file. So what is recorded and what is left alone
@@ -22,11 +22,11 @@ class AsFound:
         return self.entries.get(name) == current
 
     def accepts_instead(self, name: str, current: str, desired: str) -> bool:
-        """Like `accepts`, for as long as the parameters give the same `desired` value as at the adoption."""
+        """Return whether the entry `name` records both this `current` and this `desired` value."""
         return self.accepts(name, f"{current}, instead of {desired}")
 
     def desired(self, name: str, current: str, usual: str) -> str:
-        """Return the value that was found, or else the `usual` one."""
+        """Return the value that the entry `name` records, or else the `usual` one."""
         if current != usual and self.accepts(name, current):
             return current
         return self.entries.get(name) or usual

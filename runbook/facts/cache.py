@@ -32,13 +32,13 @@ class FactStore(Generic[Key, Value]):
         self._turn = threading.Lock()
 
     def get(self, host: Hashable, facts: Iterable[Key]) -> dict[Key, tuple[Value, float]]:
-        """Return the answer and its time for those of the facts that are kept."""
+        """Return the stored answer, and the time of its reading, for each of the facts that has one."""
         with self._turn:
             kept = self._hosts.get(host, {})
             return {fact: kept[fact] for fact in facts if fact in kept}
 
     def put(self, host: Hashable, answers: Mapping[Key, Value], read_at: float) -> None:
-        """Keep answers, unless their reading began before the store was last emptied."""
+        """Store a host's answers, unless their reading began before the store was last emptied."""
         with self._turn:
             if read_at <= self._emptied_at:
                 return
@@ -66,7 +66,7 @@ class KeptFacts:
         self._began = time.time()
 
     def answers(self, facts: Iterable[AnyFact]) -> Answers:
-        """Return the answers that are kept for some of the facts."""
+        """Return the cached answers to these facts, and add the times of their readings to the cache's `used`."""
         store = self._owner.store
         if store is None or self._is_fresh:
             return {}
@@ -75,7 +75,7 @@ class KeptFacts:
         return {fact: answer for fact, (answer, _) in entries.items()}
 
     def keep(self, answers: Answers) -> None:
-        """Keep answers that this reading has fetched."""
+        """Store fetched answers in the cache, except unknown ones. Do nothing if it is closed."""
         store = self._owner.store
         known = {fact: answer for fact, answer in answers.items() if not isinstance(answer, Unknown)}
         if store is not None and known:
@@ -83,7 +83,7 @@ class KeptFacts:
 
 
 class FactCache:
-    """A chapter's access to the kept facts. `used` gets the time of a reading whenever that answers again."""
+    """A chapter's access to the cached facts. `used` lists, for each cache hit, when that answer was read."""
 
     def __init__(self) -> None:
         self.store: AnswerStore | None = None
@@ -132,7 +132,7 @@ class FactCache:
             self._is_consulted = False
 
     def confirmed(self, read: Callable[[], Result], is_well: Callable[[Result], bool]) -> Result:
-        """Return what `read` returns. If that is bad news and rests on kept facts, close the cache and read again.
+        """Return the result of `read`. If it fails `is_well` and used cached facts, close the cache and read again.
 
         `read` may have compared an earlier reading with what a service answers now.
         """

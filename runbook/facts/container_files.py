@@ -38,6 +38,7 @@ docker cp -L "$1:$2" - | base64"""
     seconds = 60
 
     def read(self, fetched: Fetched) -> ContainerText:
+        """Return the file's text from the output of `head`, or from the tar archive of `docker cp`."""
         heading, _, text = fetched.out.partition("\n")
         if heading == f"==> {self.path} <==":
             return ContainerText(text)

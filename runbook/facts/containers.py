@@ -45,7 +45,7 @@ class RunningContainers(DockerFact[tuple[ListedContainer, ...]]):
         heading, *rows = fetched.out.strip().split("\n")
         if fetched.status or not heading.startswith("CONTAINER ID"):
             return {}
-        return dict.fromkeys(asked, Found(tuple(map(_listed, rows))))
+        return dict.fromkeys(asked, Found(tuple(map(_parse_container_row, rows))))
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class AllContainers(RunningContainers):
     script = f"{IF_INSTALLED}exec docker ps -a --no-trunc --format {_TABLE}"
 
 
-def _listed(row: str) -> ListedContainer:
+def _parse_container_row(row: str) -> ListedContainer:
     container_id, names, image, created, status, ports, command = row.split("|", 6)
     name = next((name for name in names.split(",") if "/" not in name), names)  # a link adds the alias `other/name`
     return ListedContainer(container_id, name, image, command, created, status, ports)
@@ -195,6 +195,7 @@ class ContainerLog(SingleFact[LogLines]):
         return ("--tail", str(self.count), self.id)
 
     def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        """Return the log lines; Missing without Docker or the container, Unknown if `docker logs` failed."""
         if fetched.out.strip() == NOT_INSTALLED:
             return Missing()
         text, status = f"\n{fetched.out}".rsplit("\nstatus ", 1)
@@ -230,7 +231,7 @@ class ContainerMatches(ContainerLog):
 
 
 def running_containers(host: HostFacts) -> dict[ListedContainer, InspectedContainer] | None:
-    """Return the running containers, each with the fact of its details, which is fetched; None without Docker.
+    """Return the running containers, each with its `InspectedContainer` fact loaded; None without Docker.
 
     Raises FactUnknown if they cannot be listed.
     """

@@ -52,6 +52,7 @@ class FilesContaining(SingleFact[tuple[str, ...]]):
         return (*(f"--file={path}" for path in self.needles), "--", self.directory)
 
     def read(self, fetched: Fetched) -> tuple[str, ...] | Missing | Unknown:
+        """Return the paths that grep listed; Missing without the directory, Unknown if the search was incomplete."""
         paths, errors = tuple(fetched.out.splitlines()), errors_of(fetched)
         if is_gone(errors.get(self.directory)):
             return Missing()

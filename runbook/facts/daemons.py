@@ -106,7 +106,7 @@ class ProcessSearch:
         return process.is_shell or not re.fullmatch(self.names, process.name)
 
     def _is_below(self, pid: int, top: int, passes: Callable[[ProcessDetails], bool]) -> bool:
-        """Return whether a process is `top`, or descends from it through processes that all pass, `top` included."""
+        """Return whether `pid` is `top`, or descends from it with `passes` true for each ancestor up to `top`."""
         if pid == top or not top:
             return pid == top
         ancestors = [process.parent for process in self.host.need(Processes()).lineage(pid)]

@@ -48,10 +48,10 @@ exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "$@\""""
         if fetched.status:
             return {}
         _, *rows = fetched.out.splitlines()  # a row for each argument, also if they share a file system
-        return {fact: Found(_space(row)) for fact, row in zip(asked, rows, strict=True)}
+        return {fact: Found(_parse_df_row(row)) for fact, row in zip(asked, rows, strict=True)}
 
 
-def _space(row: str) -> DiskSpace:
+def _parse_df_row(row: str) -> DiskSpace:
     kind, *numbers, mount = row.split(maxsplit=6)
     return DiskSpace(mount, kind, *(0 if number == "-" else int(number) for number in numbers))
 
@@ -86,7 +86,7 @@ class DiskUsage(SingleFact[int]):
 
 
 class QuickUsage(DiskUsage):
-    """The same, if they can be counted within seconds."""
+    """The bytes that a directory takes, if du can count them within 20 seconds."""
 
     seconds = 20
 

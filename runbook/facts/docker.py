@@ -108,7 +108,7 @@ class DockerFact(Fact[T]):
     @classmethod
     @abstractmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
-        """Like `parse`, on a host with Docker."""
+        """Return the answers that the output proves, on a host where Docker is installed."""
 
 
 @dataclass(frozen=True)
@@ -142,13 +142,16 @@ class DockerInfo(DockerFact[DockerReport]):
 
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[DockerReport]]:
+        """Return the parsed report of `docker info`; without a server version, only the client's error, if any."""
         values: dict[str, str] = {}
         for label, value in re.findall(r"(?m)^[ \t]*([A-Za-z][\w /.-]*?): *(.*?)[ \t]*$", fetched.out):
             values.setdefault(label, value)
         if not values.get("Server Version"):
-            return _refusal(asked, values)
+            return _parse_client_error(asked, values)
         warnings = re.findall(r"(?m)^WARNING: (.*?)\s*$", f"{fetched.out}\n{fetched.err}")
-        return dict.fromkeys(asked, Found(DockerReport(values, tuple(warnings), _insecure_registries(fetched.out))))
+        return dict.fromkeys(
+            asked, Found(DockerReport(values, tuple(warnings), _parse_insecure_registries(fetched.out)))
+        )
 
 
 @dataclass(frozen=True)
@@ -163,13 +166,13 @@ class DaemonHelp(DockerFact[str]):
         return dict.fromkeys(asked, Found(text)) if "--storage-driver" in text else {}
 
 
-def _insecure_registries(report: str) -> tuple[str, ...] | None:
+def _parse_insecure_registries(report: str) -> tuple[str, ...] | None:
     match = re.search(r"(?m)^( *)Insecure Registries:\n((?:\1 +\S+$\n?)*)", report)
     return tuple(match[2].split()) if match else None
 
 
-def _refusal(asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:
-    """Return the error that clients from 19.03 on print in the place of the daemon's report, if there is one."""
+def _parse_client_error(asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:
+    """Return `Unknown` for each fact if the client printed an error instead of the report, as from 19.03 on."""
     if "ERROR" not in values:
         return {}
     return dict.fromkeys(asked, Unknown(mask(values["ERROR"])))
@@ -178,7 +181,10 @@ def _refusal(asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:
 def inspected_objects(
     asked: Sequence[Asked], fetched: Fetched, details: Callable[[Mapping[str, Any]], T]
 ) -> dict[Asked, FactAnswer[T]]:
-    """Return the objects that `docker inspect` printed, and those that it calls missing."""
+    """Return an answer for each fact from `docker inspect`:
+
+    Found with `details(object)`, or Missing. A fact that the output does not mention is left out.
+    """
     # Later clients pass on the daemon's message, which has the name in another spelling: `centos:latest` for `centos`.
     if len(asked) == 1 and re.search(r"(?m)No such image: \S+$", fetched.err):
         return {asked[0]: Missing()}

@@ -1,4 +1,4 @@
-"""How dpkg answers the questions of `packages.py`, and which package manager a host has.
+"""Scripts and parsers that answer the facts of `packages.py` with dpkg, and detect a host's package manager.
 
 Sources: dpkg-query(1), dpkg(1); answers of dpkg 1.21 (tests/payloads/dpkg-1.21/).
 """
@@ -48,7 +48,10 @@ _ABSENT = ("not-installed", "config-files")
 
 
 def either(dpkg: str, rpm: str) -> str:
-    """Return a script that runs one of two texts, by the host's package manager. The text for dpkg must exit."""
+    """Return a script that runs the sh text `dpkg` on a host that dpkg manages, and the text `rpm` on others.
+
+    The text `dpkg` must end with an exit.
+    """
     return f"{CHOOSE_MANAGER}{_BEGIN}{dpkg}\nfi\n{rpm}"
 
 
@@ -57,36 +60,36 @@ def has_answered(fetched: Fetched) -> bool:
     return fetched.out.startswith("manager dpkg\n")
 
 
-def _unknown(cause: str) -> Unknown:
+def _build_unknown(cause: str) -> Unknown:
     return Unknown(cause, FactUnknown("dpkg", cause))
 
 
-def _failure(fetched: Fetched) -> Unknown:
-    return _unknown(fetched.failure("dpkg").cause.strip())
+def _describe_failure(fetched: Fetched) -> Unknown:
+    return _build_unknown(fetched.failure("dpkg").cause.strip())
 
 
-def _breakage(fetched: Fetched) -> Unknown | None:
-    """Return why the answers of dpkg prove nothing; None if its database is sound."""
+def _find_database_error(fetched: Fetched) -> Unknown | None:
+    """Return `Unknown` if dpkg or its database is broken, so that its answers prove nothing; otherwise None."""
     if "no packages found matching dpkg\n" in fetched.err:
-        return _unknown("its database does not list dpkg itself")
+        return _build_unknown("its database does not list dpkg itself")
     if fetched.status > 1 or not re.match(r"manager dpkg\n\w+ \w+ [a-z-]+\n", fetched.out):
-        return _failure(fetched)
+        return _describe_failure(fetched)
     return None
 
 
 def version(name: str, fetched: Fetched) -> str | Missing | Unknown:
     """Return the version of a package without its epoch. One that was removed but not purged is missing."""
-    if (breakage := _breakage(fetched)) is not None:
+    if (breakage := _find_database_error(fetched)) is not None:
         return breakage
     rows = re.findall(rf"(?m)^package {re.escape(name)} \w+ \w+ ([a-z-]+) (?:\d+:)?(\S*)$", fetched.out)
     for state, number in rows:  # one for each architecture
         if state == "half-installed":
-            return _unknown(f"{name} is half-installed: its installation or removal was interrupted")
+            return _build_unknown(f"{name} is half-installed: its installation or removal was interrupted")
         if state not in _ABSENT:
             return str(number)
     if rows or f"no packages found matching {name}\n" in fetched.err:
         return Missing()
-    return _failure(fetched)
+    return _describe_failure(fetched)
 
 
 def installation_time(name: str, fetched: Fetched) -> int:
@@ -96,7 +99,7 @@ def installation_time(name: str, fetched: Fetched) -> int:
 
 def owner(path: str, fetched: Fetched) -> str | Missing | Unknown:
     """Return the package whose file lies at a path. Of a diverted path, that is the package that diverted it."""
-    if (breakage := _breakage(fetched)) is not None:
+    if (breakage := _find_database_error(fetched)) is not None:
         return breakage
     names = rf"(?:/usr)?{re.escape(path.removeprefix('/usr'))}"
     lists = re.findall(rf"(?m)^([^\s,]+(?:, [^\s,]+)*): {names}$", fetched.out)
@@ -108,7 +111,7 @@ def owner(path: str, fetched: Fetched) -> str | Missing | Unknown:
         return str(owners[0])
     if f"no path found matching pattern {path}\n" in fetched.err:
         return Missing()
-    return _failure(fetched)
+    return _describe_failure(fetched)
 
 
 def files(name: str, fetched: Fetched) -> tuple[str, ...] | Missing | Unknown:
@@ -117,5 +120,5 @@ def files(name: str, fetched: Fetched) -> tuple[str, ...] | Missing | Unknown:
         return state
     rows = re.findall(r"(?m)^(/.*)$(?:\n(?:locally diverted|diverted by \S+) to: (.*)$)?", fetched.out)
     if fetched.status or not (rows or "does not contain any files" in fetched.out):
-        return _failure(fetched)
+        return _describe_failure(fetched)
     return tuple(diverted or path for path, diverted in rows if path != "/.")

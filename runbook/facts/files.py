@@ -82,26 +82,29 @@ class DirectoryEntries(_PathFact[tuple[HostFile, ...]]):
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[HostFile, ...]]]:
         paths = FoundPaths.of(fetched)
-        return {fact: fact._entries(paths) for fact in asked}
+        return {fact: fact._list_entries(paths) for fact in asked}
 
-    def _entries(self, paths: FoundPaths) -> FactAnswer[tuple[HostFile, ...]]:
+    def _list_entries(self, paths: FoundPaths) -> FactAnswer[tuple[HostFile, ...]]:
+        """Return this directory's sorted entries in `paths`; Missing if it is absent, Unknown if it is unreadable."""
         directory = paths.status(self.path)
         if not isinstance(directory, Found):
             return directory
         for path, reason in paths.errors.items():  # a directory that cannot be listed would seem empty
             is_file = path in paths.files and paths.files[path].kind == "file"
-            if (path == self.path or self._contains(path)) and not is_file and not is_gone(reason):
+            if (path == self.path or self._is_entry(path)) and not is_file and not is_gone(reason):
                 return Unknown(f"{path}: {reason}")
         return Found(
-            tuple(self._entry(paths, paths.files[path]) for path in sorted(filter(self._contains, paths.files)))
+            tuple(
+                self._complete_entry(paths, paths.files[path]) for path in sorted(filter(self._is_entry, paths.files))
+            )
         )
 
-    def _contains(self, path: str) -> bool:
+    def _is_entry(self, path: str) -> bool:
         prefix = f"{self.path.rstrip('/')}/"
         is_below = path.startswith(prefix) and path not in (self.path, LAST)
         return is_below and path.removeprefix(prefix).count("/") < self.depth
 
-    def _entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
+    def _complete_entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
         return file
 
 
@@ -128,7 +131,7 @@ class FileTree(DirectoryEntries):
     depth = 4
     script = find_script("-L", depth, content=True)
 
-    def _entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
+    def _complete_entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
         return paths.with_content(file)
 
 
@@ -140,6 +143,7 @@ class FileDigest(_PathFact[str]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        """Return the digest of each path that sha256sum listed, and Missing for each that does not exist."""
         errors = errors_of(fetched)
         answers: dict[Self, FactAnswer[str]] = {fact: Missing() for fact in asked if is_gone(errors.get(fact.path))}
         digests = {path: digest for digest, path in re.findall(r"(?m)^\\?([0-9a-f]{64})  (.*)$", fetched.out)}
@@ -157,6 +161,7 @@ class FileEnds(_PathFact[tuple[bytes, bytes]]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[bytes, bytes]]]:
+        """Return the first and last bytes of each file that was read, and Missing for each that does not exist."""
         output = base64.b64decode(fetched.out)
         answers: dict[Self, FactAnswer[tuple[bytes, bytes]]] = {}
         for fact in asked:
@@ -205,6 +210,7 @@ for path; do restorecon -n -v "$path"; echo "status=$?"; done"""
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[str, str]]]:
+        """Return the current and the policy's label of each mislabelled path, and Missing for the correct ones."""
         if fetched.out.strip() == "right":
             return dict.fromkeys(asked, Missing())
         answers: dict[Self, FactAnswer[tuple[str, str]]] = {}
@@ -231,6 +237,7 @@ echo "$mode"
 for path in "$1" "$1"/*; do [ ! -e "$path" ] || echo "$(stat -c %C "$path") $path"; done"""
 
     def read(self, fetched: Fetched) -> Mapping[str, str] | Missing:
+        """Return the labels by path; Missing if SELinux is disabled."""
         mode, *lines = fetched.out.splitlines()
         if mode == "Disabled":
             return Missing()

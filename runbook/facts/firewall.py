@@ -53,17 +53,20 @@ class FilterRule:
         """What happens to a packet that it matches: a verdict, or the name of a chain."""
         if self.is_policy:
             return self.words[2]
-        return next((value for option, value, _ in self._options() if option in ("-j", "-g")), "")
+        return next((value for option, value, _ in self._parse_options() if option in ("-j", "-g")), "")
 
     @property
     def is_selective(self) -> bool:
-        """Whether it names the ports or the hosts that it matches, rather than those that it spares."""
+        """Whether the rule has a condition on addresses or ports that is not negated."""
         return bool(self._named(_ADDRESSES + _PORTS))
 
     def matches(self, packet: Packet) -> bool:
-        """Return whether it matches a packet. With a condition that is not understood, only one that discards does."""
-        for option, value, is_negated in self._options():
-            holds = _holds(option, value, packet)
+        """Return whether the rule matches a packet.
+
+        An unknown condition counts as met, except for ACCEPT and RETURN.
+        """
+        for option, value, is_negated in self._parse_options():
+            holds = _evaluate_condition(option, value, packet)
             if holds is None and option not in _NO_CONDITION and self.target in ("ACCEPT", "RETURN"):
                 return False
             if holds is not None and holds == is_negated:
@@ -71,16 +74,16 @@ class FilterRule:
         return True
 
     def _named(self, options: tuple[str, ...]) -> list[str]:
-        return [value for option, value, is_negated in self._options() if option in options and not is_negated]
+        return [value for option, value, is_negated in self._parse_options() if option in options and not is_negated]
 
-    def _options(self) -> Iterator[tuple[str, str, bool]]:
+    def _parse_options(self) -> Iterator[tuple[str, str, bool]]:
         """Yield each option with its first value, and whether it is negated."""
         for before, word, after in zip(self.words[1:], self.words[2:], (*self.words[3:], ""), strict=False):
             if word.startswith("-") and before != "--comment":
                 yield word, after, before == "!"
 
 
-def _holds(option: str, value: str, packet: Packet) -> bool | None:
+def _evaluate_condition(option: str, value: str, packet: Packet) -> bool | None:
     """Return whether a packet meets a condition; None if that is not known."""
     match option:
         case "-s":
@@ -114,10 +117,13 @@ class FilterTable:
     rules: tuple[FilterRule, ...]
 
     def blocking(self, chain: str, packet: Packet) -> list[FilterRule]:
-        """Return what discards a packet in a built-in chain: selective rules, up to the first that is not."""
+        """Return the rules, or the policy, that discard a packet in a built-in chain; none if it is accepted.
+
+        The list ends at the first that is not selective.
+        """
         policies = [rule for rule in self.rules if rule.is_policy and rule.chain == chain]
         blocking = []
-        for rule in (*self._verdicts(chain, packet), *policies):
+        for rule in (*self._find_deciding_rules(chain, packet), *policies):
             if rule.target == "ACCEPT":
                 break
             blocking.append(rule)
@@ -125,8 +131,11 @@ class FilterTable:
                 break
         return blocking
 
-    def _verdicts(self, chain: str, packet: Packet) -> Iterator[FilterRule]:
-        """Yield the rules that would decide on a packet, each if those before it were deleted. Chains have no loops."""
+    def _find_deciding_rules(self, chain: str, packet: Packet) -> Iterator[FilterRule]:
+        """Yield the ACCEPT, DROP and REJECT rules that match a packet, in order, following jumps to other chains.
+
+        Chains have no loops.
+        """
         for rule in self.rules:
             if rule.chain != chain or rule.is_policy or not rule.matches(packet):
                 continue
@@ -135,7 +144,7 @@ class FilterTable:
             if rule.target in ("ACCEPT", *_DISCARDING):
                 yield rule
             else:
-                yield from self._verdicts(rule.target, packet)
+                yield from self._find_deciding_rules(rule.target, packet)
 
 
 class FilterRules(SingleFact[FilterTable]):
@@ -154,6 +163,6 @@ class FilterRules(SingleFact[FilterTable]):
 
 
 class NatRules(FilterRules):
-    """The same of the table `nat`."""
+    """The rules of the iptables table `nat` for IPv4. Missing without that program."""
 
     script = FilterRules.script.replace("iptables -S", "iptables -t nat -S")

@@ -133,7 +133,10 @@ class HostFacts:
                 raise error or FactUnknown(fact.program, cause)
 
     def need(self, fact: Fact[T]) -> T:
-        """Like `value`, for a thing that must exist, such as the clock. Raises FactUnknown if it is missing too."""
+        """Return the value of a fact that must exist, such as the clock.
+
+        Raises as `value` does, and FactUnknown if it is missing.
+        """
         value = self.value(fact)
         if value is None:
             raise FactUnknown(fact.program, f"{' '.join(fact.arguments) or 'it'} does not exist")

@@ -74,9 +74,9 @@ class ListedImages(DockerFact[tuple[ListedImage, ...]]):
         heading, *rows = fetched.out.strip().split("\n")
         if fetched.status or not heading.startswith("IMAGE ID"):
             return {}
-        return dict.fromkeys(asked, Found(tuple(map(_listed, rows))))
+        return dict.fromkeys(asked, Found(tuple(map(_parse_image_row, rows))))
 
 
-def _listed(row: str) -> ListedImage:
+def _parse_image_row(row: str) -> ListedImage:
     image_id, tag, digest, size, created = row.split("|")
     return ListedImage(image_id, tag, digest, size, created)

@@ -38,10 +38,10 @@ class ListeningSockets(SingleFact[tuple[ListeningSocket, ...]]):
         heading, *lines = fetched.out.splitlines()
         if not heading.startswith("Netid"):
             raise ValueError("the heading is missing")
-        return tuple(map(_socket, lines))
+        return tuple(map(_parse_socket, lines))
 
 
-def _socket(line: str) -> ListeningSocket:
+def _parse_socket(line: str) -> ListeningSocket:
     _, state, _, _, local, *_ = line.split()
     address, _, port = local.rpartition(":")
     owners = {int(pid): name for name, pid in _OWNER.findall(line)}

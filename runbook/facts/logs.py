@@ -134,6 +134,7 @@ class MatchingLines(SingleFact[LogLines]):
         return (self.path, "|".join(f"({pattern})" for pattern in self.patterns))
 
     def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        """Return the lines that grep found; Missing without the file, Unknown if grep failed."""
         if fetched.status == 2 and _ABSENT in fetched.err:
             return Missing()
         *lines, rest = fetched.out.split("\n")

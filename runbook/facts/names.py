@@ -29,6 +29,7 @@ class NameAddresses(SingleFact[ResolvedName]):
     statuses = (0, 2)
 
     def read(self, fetched: Fetched) -> ResolvedName | Missing:
+        """Return the addresses and the canonical name that getent printed; Missing if it found none."""
         if fetched.status and not fetched.err:
             return Missing()
         lines = re.findall(r"(?m)^([0-9.]+) +STREAM\b *(\S*)", fetched.out)
@@ -52,7 +53,7 @@ class Interfaces(SingleFact[tuple[tuple[str, str], ...]]):
 
 
 def resolved_names(host: HostFacts, names: Iterable[str], *, canonical: bool = False) -> dict[str, tuple[str, ...]]:
-    """Return the addresses of those words that are host names, in lower case without a final dot.
+    """Resolve host names on the host, and return their addresses by name, in lower case without a final dot.
 
     With `canonical`, the names for which they are aliases are included. Raises FactUnknown.
     """

@@ -48,8 +48,9 @@ class InstalledPackage(Fact[PackageVersion]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[PackageVersion]]:
+        """Return the version of each installed package, and Missing for the others. A broken rpm proves nothing."""
         if dpkg.has_answered(fetched):
-            return {fact: fact._from_dpkg(fetched) for fact in asked}
+            return {fact: fact._parse_dpkg_answer(fetched) for fact in asked}
         if is_broken(fetched):
             return {}
         rows = re.findall(r"(?m)^(\S+) (\S+) (\d+)$", fetched.out)
@@ -60,7 +61,7 @@ class InstalledPackage(Fact[PackageVersion]):
         answers: dict[Self, FactAnswer[PackageVersion]] = {fact: Missing() for fact in asked if fact.name in missing}
         return answers | {fact: Found(packages[fact.name]) for fact in asked if fact.name in packages}
 
-    def _from_dpkg(self, fetched: Fetched) -> FactAnswer[PackageVersion]:
+    def _parse_dpkg_answer(self, fetched: Fetched) -> FactAnswer[PackageVersion]:
         version = dpkg.version(self.name, fetched)
         if not isinstance(version, str):
             return version
@@ -84,6 +85,7 @@ class ProvidedVersions(Fact[frozenset[str]]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[frozenset[str]]]:
+        """Return the provided versions of each capability, and Missing if no package provides it."""
         if is_broken(fetched):
             return {}
         rows = re.findall(r"(?m)^(.+)\t(.*)$", fetched.out)
@@ -127,6 +129,7 @@ class Providers(SingleFact[frozenset[PackageBuild]]):
         return self.capabilities
 
     def read(self, fetched: Fetched) -> frozenset[PackageBuild] | Unknown:
+        """Return the packages that rpm listed; Unknown if it failed, or did not answer for every capability."""
         if not fetched.out and not fetched.err:
             return Unknown("rpm lists no package")
         rows = [line.split("\t") for line in fetched.out.splitlines() if "\t" in line]
@@ -169,6 +172,7 @@ class OwningPackage(SingleFact[str]):
     statuses = (0, 1, 2)
 
     def read(self, fetched: Fetched) -> str | Missing | Unknown:
+        """Return the owner that rpm or dpkg printed; Missing if there is none, Unknown if the database is broken."""
         if dpkg.has_answered(fetched):
             return dpkg.owner(self.path, fetched)
         if is_broken(fetched):
@@ -189,6 +193,7 @@ class PackageFiles(SingleFact[tuple[str, ...]]):
     statuses = (0, 1, 2)
 
     def read(self, fetched: Fetched) -> tuple[str, ...] | Missing | Unknown:
+        """Return the paths that rpm or dpkg listed; Missing without the package, Unknown after an error."""
         if dpkg.has_answered(fetched):
             return dpkg.files(self.name, fetched)
         if _NOT_INSTALLED.search(fetched.out) and not is_broken(fetched):
@@ -230,6 +235,7 @@ class ChangedFiles(SingleFact[tuple[ChangedFile, ...]]):
     seconds = 300
 
     def read(self, fetched: Fetched) -> tuple[ChangedFile, ...] | Missing | Unknown:
+        """Return the files that rpm or dpkg lists as changed; Missing without the package, Unknown on errors."""
         if dpkg.has_answered(fetched) and not isinstance(state := dpkg.version(self.name, fetched), str):
             return state
         if is_broken(fetched):

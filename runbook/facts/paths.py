@@ -107,20 +107,20 @@ class FoundPaths:
             raise ValueError("the output is incomplete")
         parts = defaultdict(list)
         for key, part in zip(words[::2], words[1::2], strict=True):
-            parts[_text(key)].append(part)
+            parts[_decode_utf8(key)].append(part)
         seen = float(words[-1].split()[0])
-        statuses = [_status(_text(line), seen) for line in parts.pop("status", ())]
+        statuses = [_parse_status(_decode_utf8(line), seen) for line in parts.pop("status", ())]
         files = {file.path: file for file in statuses}
         for path, count in Counter(file.path for file in statuses).items():
             if count > 1 and path in parts:  # it is in several of the directories
                 del parts[path][len(parts[path]) // count :]
-        for path, target in zip(map(_text, parts.pop("link", ())), parts.pop("target", ()), strict=True):
-            files[path] = replace(files[path], is_link=True, target=_text(target))
+        for path, target in zip(map(_decode_utf8, parts.pop("link", ())), parts.pop("target", ()), strict=True):
+            files[path] = replace(files[path], is_link=True, target=_decode_utf8(target))
         return cls(files, dict(parts), errors_of(fetched))
 
     def texts(self, path: str) -> list[str]:
         """Return the parts of a file, such as the words of a command line."""
-        return [_text(part) for part in self.parts.get(path, ())]
+        return [_decode_utf8(part) for part in self.parts.get(path, ())]
 
     def is_missing(self, path: str) -> bool:
         """Return whether the host has stated that a path does not exist."""
@@ -153,11 +153,11 @@ class FoundPaths:
 
 
 def errors_of(fetched: Fetched) -> dict[str, str]:
-    """Return the reason for each path that a program has complained about, as `program: path: reason`."""
+    """Return the error for each path, from the lines `program: path: reason` of stderr."""
     errors = {}
     for path, reason in re.findall(r"(?m)^\S+: (.+): ([^:\n]+)$", fetched.err):
         if quoted := re.fullmatch(r"[`'](.*)'", path):  # find quotes as in C
-            path = _text(quoted[1].encode().decode("unicode_escape").encode("latin-1"))
+            path = _decode_utf8(quoted[1].encode().decode("unicode_escape").encode("latin-1"))
         errors[path] = reason
     return errors
 
@@ -167,11 +167,12 @@ def is_gone(reason: str | None) -> bool:
     return reason in _GONE
 
 
-def _text(data: bytes) -> str:
+def _decode_utf8(data: bytes) -> str:
     return data.decode("utf-8", "replace")
 
 
-def _status(line: str, seen: float) -> HostFile:
+def _parse_status(line: str, seen: float) -> HostFile:
+    """Return the file that a status line of `find` describes. `seen` is the host's uptime at the reading."""
     # Names of users and groups contain no colon (passwd(5)).
     kind, mode, owner, group, uid, gid, size, modified, changed, device, inode, path = line.split(":", 11)
     return HostFile(

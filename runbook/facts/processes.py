@@ -54,12 +54,12 @@ class ProcessTable:
         return [child.pid for child in self.processes.values() if child.parent == pid]
 
 
-def _of_all(name: str) -> str:
+def _build_proc_script(name: str) -> str:
     return f"{GREP} /proc/[0-9]*/{name} {LAST} | base64"
 
 
-def _by_pid(fetched: Fetched) -> dict[int, list[str]]:
-    """Return the parts of the file of each process, from the output of `_of_all`."""
+def _parse_by_pid(fetched: Fetched) -> dict[int, list[str]]:
+    """Return the parts of the file of each process, from the output of `_build_proc_script`."""
     paths = FoundPaths.of(fetched)
     return {int(path.split("/")[2]): paths.texts(path) for path in paths.parts if path != LAST}
 
@@ -68,10 +68,10 @@ class Processes(SingleFact[ProcessTable]):
     """The table of processes. One that ends while it is read may be left out."""
 
     program = _PROC
-    script = _of_all("stat")
+    script = _build_proc_script("stat")
 
     def read(self, fetched: Fetched) -> ProcessTable:
-        return ProcessTable({pid: _process(pid, parts[0]) for pid, parts in _by_pid(fetched).items()})
+        return ProcessTable({pid: _parse_stat(pid, parts[0]) for pid, parts in _parse_by_pid(fetched).items()})
 
 
 @dataclass(frozen=True)
@@ -94,16 +94,16 @@ class CommandLines(SingleFact[ProcessWords]):
     """The arguments of all processes."""
 
     program = _PROC
-    script = _of_all("cmdline")
+    script = _build_proc_script("cmdline")
 
     def read(self, fetched: Fetched) -> ProcessWords:
-        return ProcessWords(_by_pid(fetched))
+        return ProcessWords(_parse_by_pid(fetched))
 
 
 class Environments(CommandLines):
     """The environments with which processes started. Only root sees those of other users (`ReaderId`)."""
 
-    script = _of_all("environ")
+    script = _build_proc_script("environ")
 
 
 class WorkingDirectories(SingleFact[tuple[str, ...]]):
@@ -202,28 +202,29 @@ class Process(Fact[ProcessDetails]):
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ProcessDetails]]:
         paths = FoundPaths.of(fetched)
-        return {fact: _details(fact.pid, paths) for fact in asked}
+        return {fact: _parse_details(fact.pid, paths) for fact in asked}
 
 
-def _process(pid: int, stat: str) -> HostProcess:
+def _parse_stat(pid: int, stat: str) -> HostProcess:
     name, _, rest = stat.partition("(")[2].rpartition(") ")  # the name may contain anything
     state, parent, *numbers = rest.split()
     return HostProcess(pid, int(parent), name, int(numbers[17]), state)
 
 
-def _details(pid: int, paths: FoundPaths) -> FactAnswer[ProcessDetails]:
+def _parse_details(pid: int, paths: FoundPaths) -> FactAnswer[ProcessDetails]:
+    """Return a process's details from its files in /proc; Missing if it has ended or has no command line."""
     root = f"/proc/{pid}"
     if any(paths.is_missing(f"{root}/{name}") for name in _TEXTS):
         return Missing()
     if reason := paths.errors.get(f"{root}/cmdline"):
         return Unknown(f"{root}/cmdline: {reason}")
-    process = _process(pid, paths.texts(f"{root}/stat")[0])
+    process = _parse_stat(pid, paths.texts(f"{root}/stat")[0])
     arguments = tuple(paths.texts(f"{root}/cmdline"))
     if not arguments:
         return Missing()
     links = {name: file.target for name in ("exe", "cwd") if (file := paths.files.get(f"{root}/{name}"))}
     limit = re.search(r"(?m)^Max open files +(\S+)", "".join(paths.texts(f"{root}/limits")))
-    place, own_place = _place(root, paths), _place("/proc/self", paths)
+    place, own_place = _read_namespace_and_root(root, paths), _read_namespace_and_root("/proc/self", paths)
     details = ProcessDetails(
         **vars(process),
         arguments=arguments,
@@ -240,7 +241,7 @@ def _details(pid: int, paths: FoundPaths) -> FactAnswer[ProcessDetails]:
     return Found(details)
 
 
-def _place(root: str, paths: FoundPaths) -> tuple[str, tuple[int, int]] | None:
+def _read_namespace_and_root(root: str, paths: FoundPaths) -> tuple[str, tuple[int, int]] | None:
     namespace, directory = (paths.files.get(f"{root}/{name}") for name in _PLACES)
     if namespace is None or directory is None or not namespace.target:
         return None

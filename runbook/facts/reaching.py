@@ -30,6 +30,7 @@ wait"""
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        """Return Missing for each connection that opened, and the reason for each that failed or timed out."""
         answers: dict[Self, FactAnswer[str]] = {}
         for address, port, status, text in re.findall(r"(?m)^(\S+) (\d+) (\d+) (.*)$", fetched.out):
             fact = cls(address, int(port))

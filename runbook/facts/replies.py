@@ -53,6 +53,7 @@ timeout {WAIT} "$@"; echo "status $?"
 """
 
     def read(self, fetched: Fetched) -> Reply:
+        """Return the first line of the server's reply, or why there was none."""
         began, *lines, status = fetched.out.rstrip("\n").split("\n")
         if began != "began" or not status.startswith("status "):
             raise ValueError("no request was sent")

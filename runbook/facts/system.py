@@ -22,10 +22,10 @@ OS_RELEASE = FileText("/etc/os-release")
 
 def os_release(host: HostFacts) -> dict[str, str]:
     """Return the well-formed variables of os-release(5); none if the file is missing. Raises FactUnknown."""
-    return _variables(text_of(host, OS_RELEASE.path) or "")
+    return _parse_os_release(text_of(host, OS_RELEASE.path) or "")
 
 
-def _variables(text: str) -> dict[str, str]:
+def _parse_os_release(text: str) -> dict[str, str]:
     lines = re.findall(r"""(?m)^(\w+)=(["']?)([^"'\n]*)\2[ \t]*$""", text)
     return {name: value for name, _, value in lines}
 
@@ -53,7 +53,7 @@ echo "$manager $init"; [ ! -e /etc/os-release ] || exec cat /etc/os-release"""
 
     def read(self, fetched: Fetched) -> HostPlatform:
         manager, init = re.findall(r"\A(rpm|dpkg|none) (systemd|other)\n", fetched.out)[0]
-        name = _variables(fetched.out).get("PRETTY_NAME", "an unnamed Linux")
+        name = _parse_os_release(fetched.out).get("PRETTY_NAME", "an unnamed Linux")
         return HostPlatform(name, manager.removeprefix("none"), init == "systemd")
 
 
@@ -215,6 +215,7 @@ class ProgramPath(Fact[str]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        """Return the path of each program, and Missing for each that the shell does not find."""
         answers: dict[Self, FactAnswer[str]] = {}
         for fact, path in zip(asked, fetched.out.splitlines(), strict=True):
             if path == "none":

@@ -18,8 +18,8 @@ NO_MANAGER = "not been booted with systemd|Failed to get D-Bus connection|Failed
 """A pattern for what systemctl prints if another init runs."""
 
 
-def _systemctl(arguments: str) -> str:
-    """Return the script of a fact that can tell a host without systemd, also if that has the program systemctl."""
+def _build_systemctl_script(arguments: str) -> str:
+    """Return a script that runs systemctl, and prints `none` or `unbooted` on a host without systemd."""
     return (
         "command -v systemctl >/dev/null || { echo none; exit; }\n"
         f"systemctl {arguments} || {{ status=$?; [ -d /run/systemd/system ] || echo unbooted; exit $status; }}"
@@ -73,20 +73,22 @@ class Unit(Fact[UnitState]):
 
     program = _SYSTEMD
     # No property is named: 219-78 gives up at one that a unit lacks, such as the MainPID of a timer.
-    script = _systemctl('show -- "$@"')
+    script = _build_systemctl_script('show -- "$@"')
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[UnitState]]:
+        """Return each unit's state from `systemctl show`. On a host without systemd, all are Missing."""
         if _lacks_systemd(fetched):
             return dict.fromkeys(asked, Missing())
         if fetched.status:
             return {}
         # Only the order tells which paragraph belongs to an alias. A value may contain an empty line.
         paragraphs = fetched.out.strip().split("\n\n") if len(asked) > 1 else [fetched.out]
-        return {fact: _unit(dict(facts(text))) for fact, text in zip(asked, paragraphs, strict=True)}
+        return {fact: _parse_unit(dict(facts(text))) for fact, text in zip(asked, paragraphs, strict=True)}
 
 
-def _unit(properties: Mapping[str, str]) -> FactAnswer[UnitState]:
+def _parse_unit(properties: Mapping[str, str]) -> FactAnswer[UnitState]:
+    """Return a unit's state from its properties; Missing if it has no file and is inactive."""
     load, active = properties["LoadState"], properties["ActiveState"]
     if (load, active) == (NO_UNIT.load, NO_UNIT.active):
         return Missing()
@@ -125,10 +127,11 @@ class ManagerEnvironment(SingleFact[Mapping[str, str]]):
     """The variables that systemd passes to every unit; PATH is always among them. There are none without systemd."""
 
     program = _SYSTEMD
-    script = _systemctl("show-environment")
+    script = _build_systemctl_script("show-environment")
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> Mapping[str, str] | Unknown:
+        """Return the variables that systemctl listed; none without systemd, Unknown if it failed."""
         if _lacks_systemd(fetched):
             return {}
         if fetched.status:

@@ -45,10 +45,11 @@ LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null; echo "status $?"
     seconds = 140
 
     def read(self, fetched: Fetched) -> Offer | Unknown:
+        """Return the version that yum offers, with the repositories that it skipped; Unknown if yum failed."""
         cleaned, _, listed, status, usable, _, _ = re.split(r"(?m)^status (\d+)$", fetched.out)
         if int(status) in TIMED_OUT:
             return Unknown("yum list did not answer within 45 s")
-        skipped = tuple(name for name in _enabled(cleaned) if not _has_packages(name, usable))
+        skipped = tuple(name for name in _parse_enabled_repositories(cleaned) if not _has_packages(name, usable))
         # yum breaks the row after a long name, and prints the epoch.
         if row := re.search(rf"(?:^|\s){re.escape(self.name)}\.\w+\s+(?:\d+:)?(\d\S*-\S+)", listed):
             return Offer(row[1], skipped=skipped)
@@ -57,7 +58,7 @@ LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null; echo "status $?"
         return Fetched(int(status), err=" ".join(listed.split())).failure(self.program)
 
 
-def _enabled(cleaned: str) -> list[str]:
+def _parse_enabled_repositories(cleaned: str) -> list[str]:
     _, heading, rest = cleaned.partition("Cleaning repos:")
     return " ".join(re.findall(r"(?m)^(?:Cleaning repos| *): (.*)$", heading + rest)).split()
 
