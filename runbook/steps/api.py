@@ -92,7 +92,10 @@ class ApiStep(ABC, Generic[Client, State]):
         """
 
     def require_accepted(self, client: Client, state: State) -> None:
-        """Like `validate`, for rules that depend on the service. Also called in apply mode, before the gate."""
+        """Raise an error if the service would refuse the change, by rules for which it must be asked.
+
+        Called in plan mode and in apply mode, before the gate.
+        """
 
     def prepare(self, client: Client) -> None:
         """Wait, in apply mode, until the service can accept changes, such as after an election."""
@@ -175,7 +178,7 @@ class _Attempt(Generic[Client, State]):
         self._requests = StepRequests(step.service, step.label)
 
     def preview(self) -> None:
-        """Find the change without making it. A plan also validates it, and notes its gates."""
+        """Store the planned change without making it. A plan also validates it and registers its gates."""
         state = self._step.read(self._client)
         self._change = self._step.plan(state)
         if not self._change:
@@ -183,7 +186,7 @@ class _Attempt(Generic[Client, State]):
         elif self._mode is Mode.PLAN:
             self._step.require_accepted(self._client, state)
             self._step.validate(state)
-            for request in _requests(self._step, self._change):
+            for request in _build_gate_requests(self._step, self._change):
                 self._approval.expect(request)
 
     def apply(self, exclusive: Callable[[], AbstractContextManager[object]]) -> None:
@@ -196,11 +199,11 @@ class _Attempt(Generic[Client, State]):
             step.require_accepted(self._client, state)
         with ExitStack() as until_verified:
             applied = None
-            with _cleared(step, self._client, self._change, self._approval, exclusive) as change:
+            with _clear_change(step, self._client, self._change, self._approval, exclusive) as change:
                 self._change = change
                 if change:
                     begin_change(step.service, step.label)
-                    until_verified.enter_context(self._approval.making([_proposed(step, change)]))
+                    until_verified.enter_context(self._approval.making([_describe_change(step, change)]))
                     until_verified.enter_context(self._requests.collecting())
                     applied = step.apply(self._client, change)
             step.verify(self._client, change, applied)
@@ -212,6 +215,7 @@ class _Attempt(Generic[Client, State]):
         return self.record(status, self._change.summary, self._change.diff)
 
     def record_failure(self, error: RunbookError) -> ApplyResult:
+        """Record the step as unreachable or failed, and return that result."""
         status = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
         if not self._change:
             return self.record(status, str(error), blamed=error.blamed)
@@ -226,13 +230,16 @@ class _Attempt(Generic[Client, State]):
         uncertain: bool = False,
         blamed: tuple[str, ...] = (),
     ) -> ApplyResult:
+        """Write the step's result to the journal, and return it."""
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
         result = replace(
             result, machines=self._step.machines, executions=tuple(self._requests.executions), blamed=blamed
         )
         if self._mode is Mode.PLAN and self._change:
-            result = replace(result, files=_marks(self._step, self._change), lacks_room=self._change.lacks_room)
+            result = replace(
+                result, files=_build_version_marks(self._step, self._change), lacks_room=self._change.lacks_room
+            )
         return ApplyResult(self._step.label, self._mode, (result.record(),))
 
 
@@ -243,32 +250,33 @@ class _Refused(Exception):
         self.error, self.summary = error, summary
 
 
-def _requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
+def _build_gate_requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
     return [
         replace(request, diffs=diff_hashes((step.service, step.label, request.question), change.additions))
         for request in change.requests()
     ]
 
 
-def _proposed(step: ApiStep[Client, State], change: Change) -> ProposedChange:
+def _describe_change(step: ApiStep[Client, State], change: Change) -> ProposedChange:
     proposed = ProposedChange(step.service, step.label, change.summary, change.diff, step.touches)
-    return replace(proposed, files=_marks(step, change), is_part=is_part_of_a_change())
+    return replace(proposed, files=_build_version_marks(step, change), is_part=is_part_of_a_change())
 
 
-def _marks(step: ApiStep[Client, State], change: Change) -> FileMarks:
+def _build_version_marks(step: ApiStep[Client, State], change: Change) -> FileMarks:
     return {f"{VERSION}{subject}": [change.version] for subject in step.touches if change.version}
 
 
-def _cleared(
+def _clear_change(
     step: ApiStep[Client, State],
     client: Client,
     change: Change | None,
     approval: Approval,
     exclusive: Callable[[], AbstractContextManager[object]],
 ) -> AbstractContextManager[Change | None]:
-    """Give, inside `exclusive`, the change that is current, approved, and whose preconditions hold; or None.
+    """Return a context manager that waits for the gates and preconditions, and yields the change to make.
 
-    Every wait, at a gate or for a precondition, is followed by a new plan. Raises _Refused and StepFailed.
+    It yields None if nothing differs any more, and holds `exclusive` meanwhile. Every wait is followed by a new plan.
+    Raises _Refused and StepFailed.
     """
     if change is None:
         return nullcontext()
@@ -288,10 +296,10 @@ class _GateRounds(Generic[Client, State]):
         self._approved: dict[str, Change] = {}  # by the hash of the plan
 
     def ask(self) -> None:
-        """Ask at the gates that have not approved the change yet. Raises _Refused and StepFailed."""
+        """Ask at each gate that has not approved the change, and store the approvals. Raises _Refused, StepFailed."""
         change = self._change
         assert change is not None  # nothing delays a plan without a change
-        requests = self._unapproved(change)
+        requests = self._list_unapproved_requests(change)
         if requests:  # do not ask for the approval of a change that would be refused
             self._require_preconditions(change)
         for request in requests:
@@ -302,22 +310,29 @@ class _GateRounds(Generic[Client, State]):
             self._approved[request.plan] = change
 
     def plan(self, delay: str) -> Change | None:
-        """Return the change, planned again if there was a wait."""
+        """Return the change. After a wait or an approval, read the service and store a new plan first."""
         if delay or self._approved:
             self._change = self._step.plan(self._step.read(self._client))
         return self._change
 
     def is_outdated(self, change: Change | None) -> bool:
-        """Return whether a change needs another round. Raises _Refused and StepFailed."""
+        """Return whether a change lacks an approval, or its preconditions held only after a wait.
+
+        Raises _Refused and StepFailed.
+        """
         if change is None:
             return False
-        if self._unapproved(change):
+        if self._list_unapproved_requests(change):
             return True
         held_at_once = self._require_preconditions(change)
         return not held_at_once
 
-    def _unapproved(self, change: Change) -> list[GateRequest]:
-        requests = [*self._approval.beyond_plan([_proposed(self._step, change)]), *_requests(self._step, change)]
+    def _list_unapproved_requests(self, change: Change) -> list[GateRequest]:
+        """Return the gate requests still to ask. Raises StepFailed if one was approved for a different change."""
+        requests = [
+            *self._approval.beyond_plan([_describe_change(self._step, change)]),
+            *_build_gate_requests(self._step, change),
+        ]
         if any(self._approved.get(request.plan, change) != change for request in requests):
             # Asking again would not show what differs.
             raise StepFailed(

@@ -1,4 +1,4 @@
-"""Any command, guarded by a probe."""
+"""A step that runs any command, unless a probe shows that it is not needed."""
 
 from __future__ import annotations
 

@@ -59,16 +59,16 @@ def unrequested(
     """
     defaults = defaults or DockerDefaults()
     host, config = inspected.get("HostConfig") or {}, inspected.get("Config") or {}
-    differences = {**dict(_of_host(host, defaults)), **dict(_networks(inspected, host))}
+    differences = {**dict(_find_host_config_drift(host, defaults)), **dict(_find_extra_networks(inspected, host))}
     hostname = config.get("Hostname") or ""
     shares_name = "host" in (host.get("NetworkMode"), host.get("UTSMode"))
     if hostname and not inspected["Id"].startswith(hostname) and not shares_name:
         differences["hostname"] = (hostname, ABSENT)
     if image is not None:
-        differences |= dict(_of_image(config, image))
-        differences |= dict(_variables(config, image, environment, shown, defaults))
-        differences |= dict(_ports(config, host, image))
-        differences |= dict(_volumes(inspected, host, image))
+        differences |= dict(_find_config_drift(config, image))
+        differences |= dict(_find_variable_drift(config, image, environment, shown, defaults))
+        differences |= dict(_find_extra_exposed_ports(config, host, image))
+        differences |= dict(_find_extra_volumes(inspected, host, image))
     return differences
 
 
@@ -117,17 +117,18 @@ _OPTIONS: Mapping[str, str] = {
 _BYTES = frozenset({"Memory", "MemoryReservation", "MemorySwap", "KernelMemory", "KernelMemoryTCP", "ShmSize"})
 
 
-def _option(field: str) -> str:
+def _name_run_option(field: str) -> str:
     return _OPTIONS.get(field) or re.sub(r"(?<=[a-z])(?=[A-Z])", "-", field).lower()
 
 
-def _of_host(host: Mapping[str, Any], defaults: DockerDefaults) -> Iterator[tuple[str, Pair]]:
+def _find_host_config_drift(host: Mapping[str, Any], defaults: DockerDefaults) -> Iterator[tuple[str, Pair]]:
+    """Yield each option in the HostConfig `host` that differs from Docker's default, with both values."""
     for field, value in host.items():
-        if field in _ELSEWHERE or _unset(field, value) or value in _DEFAULTS.get(field, ()):
+        if field in _ELSEWHERE or _is_unset(field, value) or value in _DEFAULTS.get(field, ()):
             continue
         if field == "MemorySwap" and host.get("Memory") and value in (-1, 2 * host["Memory"]):
             continue  # follows from --memory
-        yield _option(field), (_text(field, value), ABSENT)
+        yield _name_run_option(field), (_format_option_value(field, value), ABSENT)
     # The default is a list of paths; null if the container is privileged or was created by a Docker before 18.09.
     if [] in (host.get("MaskedPaths"), host.get("ReadonlyPaths")):
         yield "security-opt systempaths", ("unconfined", ABSENT)
@@ -142,13 +143,13 @@ def _of_host(host: Mapping[str, Any], defaults: DockerDefaults) -> Iterator[tupl
             yield f"log-opt {option}", (NOT_SHOWN, ABSENT)
 
 
-def _unset(field: str, value: Any) -> bool:
+def _is_unset(field: str, value: Any) -> bool:
     if field in _ZERO_COUNTS:
         return value is None
     return value in (None, "", 0, False) or value in ([], {})
 
 
-def _text(field: str, value: Any) -> str:
+def _format_option_value(field: str, value: Any) -> str:
     """Return the value of a field as the option of `docker run` takes it."""
     if field in _BYTES and isinstance(value, int) and value > 0:
         return f"{value / 2**20:g} MiB"
@@ -169,7 +170,7 @@ def _text(field: str, value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
-def _networks(inspected: Mapping[str, Any], host: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
+def _find_extra_networks(inspected: Mapping[str, Any], host: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
     """Return the additional networks (`docker network connect`) of a container on the default network."""
     if host.get("NetworkMode") in (None, "", *_DEFAULTS["NetworkMode"]):
         for name in (inspected.get("NetworkSettings") or {}).get("Networks") or ():
@@ -190,13 +191,17 @@ _LEFTOVERS = frozenset({"Domainname", "MacAddress", "Tty", "OpenStdin"})
 """Fields that an image keeps from the container in which it was built; new containers do not inherit them."""
 
 
-def _of_image(config: Mapping[str, Any], image: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
+def _find_config_drift(config: Mapping[str, Any], image: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
+    """Yield each option and label in which a container's `Config` differs from its image's, with both values."""
     for field, value in config.items():
         default = "" if field in _LEFTOVERS else image.get(field)
-        if field in _NOT_COMPARED or _normalized(field, value) == _normalized(field, default):
+        if field in _NOT_COMPARED or _normalize_value(field, value) == _normalize_value(field, default):
             continue
-        desired = ABSENT if _unset(field, default) else _text(field, default)
-        yield _option(field), (ABSENT if _unset(field, value) else _text(field, value), desired)
+        desired = ABSENT if _is_unset(field, default) else _format_option_value(field, default)
+        yield (
+            _name_run_option(field),
+            (ABSENT if _is_unset(field, value) else _format_option_value(field, value), desired),
+        )
     labels, defaults = config.get("Labels") or {}, image.get("Labels") or {}
     for name in sorted(labels.keys() | defaults.keys()):
         if labels.get(name) != defaults.get(name):
@@ -210,24 +215,25 @@ _NORMALIZED: Mapping[str, Callable[[Any], Any]] = {
 }
 
 
-def _normalized(field: str, value: Any) -> Any:
+def _normalize_value(field: str, value: Any) -> Any:
     value = _NORMALIZED[field](value) if field in _NORMALIZED else value
-    return None if _unset(field, value) else value
+    return None if _is_unset(field, value) else value
 
 
 _OF_A_PROXY = re.compile(r"(https?|ftp|no|all)_proxy$", re.IGNORECASE)
 
 
-def _variables(
+def _find_variable_drift(
     config: Mapping[str, Any],
     image: Mapping[str, Any],
     requested: frozenset[str],
     shown: Container[str],
     defaults: DockerDefaults,
 ) -> Iterator[tuple[str, Pair]]:
-    current, theirs = variables(config), variables(image)
-    for name in sorted((current.keys() | theirs.keys()) - requested):
-        if current.get(name) == theirs.get(name) or (defaults.proxies and _OF_A_PROXY.match(name)):
+    """Yield each variable that was not requested and differs from the image's. Hide values not in `shown`."""
+    current, of_image = variables(config), variables(image)
+    for name in sorted((current.keys() | of_image.keys()) - requested):
+        if current.get(name) == of_image.get(name) or (defaults.proxies and _OF_A_PROXY.match(name)):
             continue
         if name not in current:
             value = ABSENT
@@ -235,7 +241,7 @@ def _variables(
             value = current[name]
         else:
             value = NOT_SHOWN
-        yield f"env {name}", (value, "the image's" if name in theirs else ABSENT)
+        yield f"env {name}", (value, "the image's" if name in of_image else ABSENT)
 
 
 def variables(config: Mapping[str, Any]) -> dict[str, str]:
@@ -243,14 +249,16 @@ def variables(config: Mapping[str, Any]) -> dict[str, str]:
     return dict(variable.split("=", 1) for variable in config.get("Env") or () if "=" in variable)
 
 
-def _ports(config: Mapping[str, Any], host: Mapping[str, Any], image: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
+def _find_extra_exposed_ports(
+    config: Mapping[str, Any], host: Mapping[str, Any], image: Mapping[str, Any]
+) -> Iterator[tuple[str, Pair]]:
     known = {*(host.get("PortBindings") or ()), *(image.get("ExposedPorts") or ())}
     for port in config.get("ExposedPorts") or ():
         if port not in known:
             yield f"expose {port}", ("yes", ABSENT)
 
 
-def _volumes(
+def _find_extra_volumes(
     inspected: Mapping[str, Any], host: Mapping[str, Any], image: Mapping[str, Any]
 ) -> Iterator[tuple[str, Pair]]:
     """Return the mounts that are not directories of the host: anonymous volumes, and those of another container."""

@@ -73,14 +73,14 @@ def port_holders(host: HostFacts, name: str, ports: Collection[int]) -> tuple[li
         return list(containers.values()), []
     processes = []
     for listener in listeners(host, others):
-        if container := _container_of(host, listener):
+        if container := _find_listener_container(host, listener):
             containers[container.id] = container
         else:
             processes.append(listener)
     return list(containers.values()), processes
 
 
-def _container_of(host: HostFacts, listener: Listener) -> ContainerDetails | None:
+def _find_listener_container(host: HostFacts, listener: Listener) -> ContainerDetails | None:
     process = host.value(Process(listener.pid)) if listener.pid else None
     if process is not None and (match := _CONTAINER_ID.search(process.cgroups)):
         return host.value(InspectedContainer(match[1]))
@@ -90,7 +90,7 @@ def _container_of(host: HostFacts, listener: Listener) -> ContainerDetails | Non
 def image_config(host: HostFacts, inspected: Mapping[str, Any], tag: str) -> Mapping[str, Any] | None:
     """Return the `Config` of a container's own image, or None if that is gone. Raises FactUnknown.
 
-    `tag` names the image that it probably has, which spares a question.
+    `tag` names the image that it probably has, which saves a round trip to the host.
     """
     image = host.value(InspectedImage(tag))
     if image is None or image.id != inspected["Image"]:
@@ -109,7 +109,7 @@ def starting_units(host: HostFacts, name: str) -> list[str]:
     for unit in host.existing(map(FileText, paths)):
         if "docker" not in unit.text:
             continue
-        text = f"{unit.text}\n{_script_of(host, unit.text)}".replace("\\\n", " ").replace("\t", " ")
+        text = f"{unit.text}\n{_read_unit_script(host, unit.text)}".replace("\\\n", " ").replace("\t", " ")
         text = re.sub(r"(?m)^ *[#;].*|[\"']", "", text)
         stem = unit.name.removesuffix(".service")
         if starts.search(text.replace("%n", unit.name).replace("%p", stem).replace("%N", stem)):
@@ -117,7 +117,7 @@ def starting_units(host: HostFacts, name: str) -> list[str]:
     return units
 
 
-def _script_of(host: HostFacts, unit: str) -> str:
+def _read_unit_script(host: HostFacts, unit: str) -> str:
     """Return the text of the script that a unit runs; empty if it runs none."""
     programs = _SCRIPT.findall(unit)
     file = host.value(FileText(programs[-1])) if programs else None
@@ -138,11 +138,11 @@ def docker_defaults(host: HostFacts, inspected: Mapping[str, Any]) -> DockerDefa
         report.get("Logging Driver", "json-file"),
         report.get("Default Runtime", "runc"),
         settings,
-        has_proxy and '"proxies"' in _client_settings(host),
+        has_proxy and '"proxies"' in _read_client_config(host),
     )
 
 
-def _client_settings(host: HostFacts) -> str:
+def _read_client_config(host: HostFacts) -> str:
     """Return the config.json of the Docker client that steps run."""
     environment = variables((text_of(host, "/proc/self/environ") or "").split("\0"))
     directory = environment.get("DOCKER_CONFIG") or f"{environment.get('HOME') or '/root'}/.docker"

@@ -95,7 +95,7 @@ def create_options(inspected: Mapping[str, Any], setting: str) -> list[str] | No
         case ["volume", _]:
             return [mount.option for mount in mounts(inspected) if mount.setting == setting] or None
         case ["port", port]:
-            return list(_published(host, port))
+            return list(_build_publish_options(host, port))
         case ["expose", port]:
             return [f"--expose={port}"]
         case ["label", name] if name in (config.get("Labels") or {}):
@@ -114,7 +114,7 @@ def create_options(inspected: Mapping[str, Any], setting: str) -> list[str] | No
     return None
 
 
-def _published(host: Mapping[str, Any], port: str) -> Iterator[str]:
+def _build_publish_options(host: Mapping[str, Any], port: str) -> Iterator[str]:
     for inside, bindings in (host.get("PortBindings") or {}).items():
         for binding in bindings or ():
             address, outside = binding.get("HostIp") or "", binding.get("HostPort") or ""

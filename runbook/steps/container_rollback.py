@@ -1,4 +1,4 @@
-"""The way back from the replacement of a container. The former one stays, stopped, until the new one is well."""
+"""Roll back the replacement of a container. The former one stays, stopped, until the new one is healthy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Docker containers as steps (document 7.3, 8.2).
+"""Steps for Docker containers (the 2016 guide, 7.3 and 8.2).
 
 They need a Docker client of version 1.11 or later. A container is compared with the desired one field by field, and
 recreated only if a field differs that Docker cannot change in place. Volumes are directories of the host, so that the
@@ -50,7 +50,7 @@ from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
 from runbook.steps.services import LOG_LINES, steady
 
 TASK_PREFIX = "mesos-"
-"""The name prefix of the containers in which a slave runs tasks, as the document's `docker ps` shows (5.3)."""
+"""The name prefix of the containers in which a slave runs tasks, as `docker ps` shows (the 2016 guide, 5.3)."""
 
 RECREATE = "recreate-container"
 """The gate before a container is stopped and recreated."""
@@ -170,109 +170,124 @@ class Container(Restartable):
         return roles_of_containers(host, is_meant)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        if later := once_docker_answers("create and start", host, _added(self._desired({}))):
+        """Return the change that creates, starts, renames, updates or replaces the container, or None.
+
+        Raises StepFailed if something else holds a port, or a replacement would lose a kept setting.
+        """
+        if later := once_docker_answers(
+            "create and start", host, _format_creation_diff(self._list_desired_settings({}))
+        ):
             return later
         if image := host.value(InspectedImage(self.image)):
-            desired = self._desired(image.config) | {"image": f"{self.image} {image.id}"}
+            desired = self._list_desired_settings(image.config) | {"image": f"{self.image} {image.id}"}
             when = ""
         else:
-            desired = self._desired({})
+            desired = self._list_desired_settings({})
             when = f", once there is an image {self.image}"
-        own = self._own(host)
-        holder = self._holder(host)
+        own = self._inspect_named_container(host)
+        holder = self._find_port_holder(host)
         inspected = holder or own
         if inspected is None:
-            return Change(f"create and start{when}", _added(desired), actions=("create",))
+            return Change(f"create and start{when}", _format_creation_diff(desired), actions=("create",))
 
         differences = {}
-        taking: tuple[str, ...] = ()
+        takeover_actions: tuple[str, ...] = ()
         where = ""
         if holder is not None:
-            differences["name"] = (_name(holder), self.name)
+            differences["name"] = (_get_container_name(holder), self.name)
             # A container of this name that never ran is removed, so that the holder of the port can take the name.
-            taking = ("rename",) if own is None else ("clear", "rename")
-            where = f" {_name(holder)}, which publishes {self._at}"
-        differences |= self._differences(inspected, desired, host)
-        kept = self._kept(inspected, differences, host)
+            takeover_actions = ("rename",) if own is None else ("clear", "rename")
+            where = f" {_get_container_name(holder)}, which publishes {self._at}"
+        differences |= self._compare_settings(inspected, desired, host)
+        kept = self._list_kept_settings(inspected, differences, host)
         foreign = {key: differences.pop(key) for key in kept if key in differences}
         needs_replacement = bool(differences.keys() - {"restart", "name"})
         if not needs_replacement:
-            return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign, host)
+            return self._plan_in_place(inspected, differences, takeover_actions, where) or self._report_kept_settings(
+                foreign, host
+            )
 
-        consequence = self._consequence(inspected, kept)
+        consequence = self._describe_replacement(inspected, kept)
         if named_container(host, self._set_aside) is not None:
             consequence += f"; {self._set_aside}, which an earlier replacement has left, is removed"
         return Change(
             f"replace{where}{when}",
             before_after(differences),
             observed=inspected["Id"],
-            actions=(*taking, "replace"),
+            actions=(*takeover_actions, "replace"),
             gate=self.gate,
             consequence=consequence,
-            content=self._successor(inspected, kept, host).encode(),
+            content=self._build_replacement_function(inspected, kept, host).encode(),
             keeps_former=True,
         )
 
     def reviewed(self, change: Change) -> Sequence[str]:
         # Not the diff: a plan cannot know the id and the defaults of an image that is loaded later.
-        return [f"{name}: {value}" for name, value in self._desired({}).items()]
+        return [f"{name}: {value}" for name, value in self._list_desired_settings({}).items()]
 
-    def _existing(self, host: HostFacts) -> Mapping[str, Any] | None:
+    def _find_existing_container(self, host: HostFacts) -> Mapping[str, Any] | None:
         """Return the container that `plan` compares, if there is one."""
-        return self._holder(host) or self._own(host)
+        return self._find_port_holder(host) or self._inspect_named_container(host)
 
-    def _differences(
+    def _compare_settings(
         self, inspected: Mapping[str, Any], desired: Mapping[str, str], host: HostFacts
     ) -> dict[str, Pair]:
         """Return the current and the desired value of each setting that differs, with secrets masked."""
-        differences = compare_values(self._current(inspected, desired), desired) | unrequested(
+        differences = compare_values(self._list_current_settings(inspected, desired), desired) | unrequested(
             inspected,
             image_config(host, inspected, self.image),
             environment=frozenset(self.environment),
             shown=self.SHOWN,
             defaults=docker_defaults(host, inspected),
         )
-        return {key: (_masked(key, current), wanted) for key, (current, wanted) in differences.items()}
+        return {key: (_mask_setting(key, current), wanted) for key, (current, wanted) in differences.items()}
 
-    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts) -> list[str]:
+    def _list_kept_settings(
+        self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts
+    ) -> list[str]:
         """Return the settings that stay as they are, also in a new container."""
         return []
 
-    def _reported(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
+    def _report_kept_settings(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
         """Return the report on a container that differs only in settings that are kept."""
         return None
 
-    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
+    def _build_replacement_function(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
         """Return the sh function `create` for a replacement. Raises StepFailed if it cannot keep a setting."""
-        options = self._options_to_keep(inspected, kept)
+        options = self._build_kept_options(inspected, kept)
         inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
         environment = {name: value for name, value in self.environment.items() if f"env {name}" not in kept}
         environment |= {name: inherited[name] for name in self.environment if name in inherited}
         step = replace(
             self,
             environment=environment,
-            restart=_policy(inspected["HostConfig"]["RestartPolicy"]) if "restart" in kept else self.restart,
+            restart=_format_restart_policy(inspected["HostConfig"]["RestartPolicy"])
+            if "restart" in kept
+            else self.restart,
             ports={port: inside for port, inside in self.ports.items() if f"port {port}" not in kept},
             command=tuple(inspected["Config"].get("Cmd") or ()) if "command" in kept else self.command,
         )
-        return step._create(options, inherited)
+        return step._build_create_function(options, inherited)
 
-    def _options_to_keep(self, inspected: Mapping[str, Any], kept: Collection[str]) -> list[str]:
+    def _build_kept_options(self, inspected: Mapping[str, Any], kept: Collection[str]) -> list[str]:
         """Return the options of `docker create` for the kept settings. Raises StepFailed if one has no option."""
         requested = {"restart", *(f"env {name}" for name in self.environment)}
         options = {setting: create_options(inspected, setting) for setting in kept if setting not in requested}
         if lost := [setting for setting, words in options.items() if words is None]:
             raise StepFailed(
-                f"{_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
+                f"{_get_container_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
                 f"recreate it by hand; or, to give them up with all files inside the container: "
-                f"docker rm -f {_name(inspected)}, then run this again",
+                f"docker rm -f {_get_container_name(inspected)}, then run this again",
             )
         return [word for words in options.values() for word in words or ()]
 
-    def _changed_in_place(
+    def _plan_in_place(
         self, inspected: Mapping[str, Any], differences: dict[str, tuple[str, str]], taking: tuple[str, ...], where: str
     ) -> Change | None:
-        """Return the change for a container that need not be replaced, or None if nothing differs."""
+        """Return the change that renames, updates or starts the existing container; None if nothing differs.
+
+        Adds `state` to `differences` if the container does not run.
+        """
         actions = [*taking, *(["update"] if "restart" in differences else [])]
         status = inspected["State"]
         if status.get("Paused") or not status["Running"] or status.get("Restarting"):
@@ -284,11 +299,11 @@ class Container(Restartable):
         summary = ", ".join(words.get(action, action) for action in actions if action != "clear")
         return Change(summary, before_after(differences), observed=inspected["Id"], actions=tuple(actions))
 
-    def _own(self, host: HostFacts) -> Mapping[str, Any] | None:
+    def _inspect_named_container(self, host: HostFacts) -> Mapping[str, Any] | None:
         container = named_container(host, self.name)
         return container.inspected if container else None
 
-    def _image_id(self, host: HostFacts) -> str:
+    def _read_image_id(self, host: HostFacts) -> str:
         """Return the id of the desired image; empty if the host does not have it yet."""
         image = host.value(InspectedImage(self.image))
         return image.id if image else ""
@@ -302,7 +317,7 @@ class Container(Restartable):
     def _at(self) -> str:
         return f"port {', '.join(map(str, self.ports))}"
 
-    def _holder(self, host: HostFacts) -> Mapping[str, Any] | None:
+    def _find_port_holder(self, host: HostFacts) -> Mapping[str, Any] | None:
         """Return the container of the same image that holds a desired port under another name, if there is one.
 
         Raises StepFailed if anything else holds the port.
@@ -317,10 +332,10 @@ class Container(Restartable):
             raise StepFailed(f"the containers {names} hold {self._at}", "stop those that are not needed")
         (other,) = others
         holder = Published.of(other)
-        if holder.is_task or not holder.same_image(self.image, self._image_id(host), other.image_id):
+        if holder.is_task or not holder.same_image(self.image, self._read_image_id(host), other.image_id):
             reason = "a task of Mesos" if holder.is_task else f"which does not run the image {self.image}"
             raise StepFailed(f"{self._at} is held by {holder}, {reason}", way_out(holder))
-        own = self._own(host)
+        own = self._inspect_named_container(host)
         if own is not None and (own["State"].get("Status") != "created" or own["State"].get("Running")):
             raise StepFailed(
                 f"{self._at} is in use by {holder}, and the container {self.name} exists as well",
@@ -329,36 +344,42 @@ class Container(Restartable):
             )
         return other.inspected
 
-    def _desired(self, image: Mapping[str, Any]) -> dict[str, str]:
+    def _list_desired_settings(self, image: Mapping[str, Any]) -> dict[str, str]:
         """Return the desired values by name, such as `port 80`; `image` is the `Config` of the image."""
         desired = {"image": self.image, "restart": self.restart}
         desired |= {f"port {host}": f"{inside}/tcp" for host, inside in self.ports.items()}
-        desired |= {f"env {key}": _shown(value) for key, value in self.environment.items()}
-        desired |= {f"volume {_directory(host)}": _directory(inside) for host, inside in self.volumes.items()}
+        desired |= {f"env {key}": _format_variable(value) for key, value in self.environment.items()}
+        desired |= {
+            f"volume {_normalize_directory(host)}": _normalize_directory(inside)
+            for host, inside in self.volumes.items()
+        }
         if command := self.command or image.get("Cmd"):
             desired["command"] = shlex.join(command)
         return desired
 
-    def _current(self, inspected: Mapping[str, Any], desired: Mapping[str, str]) -> dict[str, str]:
-        """Return the current values of a container, with the same names as `_desired`."""
+    def _list_current_settings(self, inspected: Mapping[str, Any], desired: Mapping[str, str]) -> dict[str, str]:
+        """Return the current values of a container, with the same names as `_list_desired_settings`."""
         config, host = inspected["Config"], inspected["HostConfig"]
-        current = {"image": f"{config['Image']} {inspected['Image']}", "restart": _policy(host["RestartPolicy"])}
-        current |= _ports(host) | _volumes(host)
+        current = {
+            "image": f"{config['Image']} {inspected['Image']}",
+            "restart": _format_restart_policy(host["RestartPolicy"]),
+        }
+        current |= _list_port_settings(host) | _list_volume_settings(host)
         present = variables(config)
         for key, value in self.environment.items():
             if key in present:
-                same = present[key] == _reveal(value)
+                same = present[key] == _reveal_value(value)
                 other = _ANOTHER_SECRET if isinstance(value, Secret) else present[key]
-                current[f"env {key}"] = _shown(value) if same else other
+                current[f"env {key}"] = _format_variable(value) if same else other
         if "command" in desired or config.get("Cmd"):
             current["command"] = shlex.join(config.get("Cmd") or ())
         return current
 
-    def _consequence(self, inspected: Mapping[str, Any], settings: Collection[str] = ()) -> str:
-        """Return what is lost if the container is replaced, and which data stays behind in volumes."""
-        desired = {_directory(host): _directory(inside) for host, inside in self.volumes.items()}
+    def _describe_replacement(self, inspected: Mapping[str, Any], settings: Collection[str] = ()) -> str:
+        """Return the gate's text: what a replacement loses, and which data and `settings` it keeps."""
+        desired = {_normalize_directory(host): _normalize_directory(inside) for host, inside in self.volumes.items()}
         staying = {mount.destination: mount.source for mount in mounts(inspected) if mount.setting in settings}
-        sources = {inside: source for inside, source in _mount_sources(inspected).items() if inside not in staying}
+        sources = {inside: source for inside, source in _map_mount_sources(inspected).items() if inside not in staying}
         exchanged = {host: inside for host, inside in desired.items() if sources.get(inside, host) != host}
         loss = "everything else that it wrote is lost"
         if kept := ", ".join(host for host in (*staying.values(), *desired) if host not in exchanged):
@@ -371,17 +392,21 @@ class Container(Restartable):
             parts.append(f"its {inside} will hold only what is in {host}: nothing is copied")
         if others := [setting for setting in settings if not setting.startswith("volume ")]:
             parts.append(f"these settings are kept: {', '.join(others)}")
-        return f"{_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
+        return f"{_get_container_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
-        settings = tuple(map(_directory, self.volumes))
-        inspected = self._own(host)
+        """Return what a rollback needs: the running container's id, name and restart policy, and the volumes."""
+        settings = tuple(map(_normalize_directory, self.volumes))
+        inspected = self._inspect_named_container(host)
         if not _is_up(inspected):  # one with another name may be taken over
             holders, _ = port_holders(host, self.name, self.ports)
             inspected = next((holder.inspected for holder in holders), None)
         if inspected is None or not _is_up(inspected):
             return DaemonReading("", settings)
-        details = {"name": _name(inspected), "restart": _policy(inspected["HostConfig"].get("RestartPolicy") or {})}
+        details = {
+            "name": _get_container_name(inspected),
+            "restart": _format_restart_policy(inspected["HostConfig"].get("RestartPolicy") or {}),
+        }
         return DaemonReading(inspected["Id"], settings, details=details)
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
@@ -399,6 +424,7 @@ class Container(Restartable):
         return f"docker rm {quote(former.instance)} >/dev/null\n"
 
     def script(self, change: Change) -> str:
+        """Return the sh text that makes the change or its rollback, and fails unless the container stays up."""
         if change.is_rollback:
             functions = steady() + _UP.format(name=quote(change.observed), tries=START_TRIES, loops=LOOPS)
             return f"{functions}\n{(change.content or b'').decode()}up || {{ report; exit 1; }}\n"
@@ -407,7 +433,9 @@ class Container(Restartable):
         name, actions = quote(self.name), change.actions
         lines = ["set -e", steady() + _UP.format(name=name, tries=START_TRIES, loops=LOOPS)]
         if actions == ("create",):
-            return "\n".join([*lines, self._require_image(), self._run(change), "up || { report; exit 1; }", ""])
+            return "\n".join(
+                [*lines, self._build_image_check(), self._build_run_script(change), "up || { report; exit 1; }", ""]
+            )
         compare = _COMPARE_HOLDER if "rename" in actions else _COMPARE
         lines.append(compare.format(name=name, observed=quote(change.observed)))
         if "clear" in actions:  # it never ran, so it contains nothing
@@ -415,7 +443,7 @@ class Container(Restartable):
         if actions[-1] == "replace":
             stop = _REPLACE.format(name=name, old=quote(self._set_aside), policy=quote(_POLICY), main=MAIN)
             end = "up || { report; exit 1; }\n" if change.is_revocable else _DONE_OR_BACK
-            return "\n".join([*lines, self._require_image(), stop, self._run(change, "back"), end])
+            return "\n".join([*lines, self._build_image_check(), stop, self._build_run_script(change, "back"), end])
         commands = {
             "rename": f'docker rename "$id" {name}',
             "update": f'docker update --restart {quote(self.restart)} "$id"',
@@ -425,7 +453,7 @@ class Container(Restartable):
         lines += [f"{MAIN}{commands[action]} >/dev/null" for action in actions if action != "clear"]
         return "\n".join([*lines, "up || { report; exit 1; }", ""])
 
-    def _require_image(self) -> str:
+    def _build_image_check(self) -> str:
         """Return the sh text that fails if the image is missing: otherwise `docker create` would try to pull it."""
         image = quote(self.image)
         return (
@@ -433,21 +461,23 @@ class Container(Restartable):
             f"{{ echo there is no image {image} on this host: load its archive first >&2; exit 1; }}"
         )
 
-    def _run(self, change: Change, otherwise: str = "exit 1") -> str:
+    def _build_run_script(self, change: Change, otherwise: str = "exit 1") -> str:
         """Return the sh text that creates and starts the container, and runs `otherwise` if that fails.
 
         Creation and start are separate commands, unlike in `docker run -d`, so that a container that cannot be started
         can be removed by its id.
         """
-        create = change.content.decode() if change.content else self._create((), {})
+        create = change.content.decode() if change.content else self._build_create_function((), {})
         return f"{create}\n{_START.format(otherwise=otherwise)}"
 
-    def _create(self, options: Collection[str], inherited: Mapping[str, str]) -> str:
+    def _build_create_function(self, options: Collection[str], inherited: Mapping[str, str]) -> str:
         """Return the sh function `create`, with further options and the values of the variables that they name.
 
         Values are taken from the environment of the shell, so that no secret appears in a process list.
         """
-        exports = [f"export {key}={quote(_reveal(value))}" for key, value in {**inherited, **self.environment}.items()]
+        exports = [
+            f"export {key}={quote(_reveal_value(value))}" for key, value in {**inherited, **self.environment}.items()
+        ]
         words = ["docker create", f"--name {quote(self.name)}", f"--restart {quote(self.restart)}"]
         words += [f"-p {host}:{inside}" for host, inside in self.ports.items()]
         words += [f"-e {key}" for key in self.environment]
@@ -476,12 +506,23 @@ class ServiceContainer(Container):
         return ()  # its chapter has the guards
 
     def foreign(self, inspected: Mapping[str, Any], host: HostFacts) -> list[str]:
-        """Return the names with which `allowed` accepts a container. Raises FactUnknown."""
-        differences = self._differences(inspected, self._desired(image_config(host, inspected, self.image) or {}), host)
-        return sorted({_kind(key) for key in self._kept(inspected, differences, host) if key not in self.implied})
+        """Return the names that `allowed` must list to accept the container's kept settings. Raises FactUnknown."""
+        differences = self._compare_settings(
+            inspected, self._list_desired_settings(image_config(host, inspected, self.image) or {}), host
+        )
+        return sorted(
+            {
+                _name_setting(key)
+                for key in self._list_kept_settings(inspected, differences, host)
+                if key not in self.implied
+            }
+        )
 
-    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts) -> list[str]:
-        requested = {"name", "command", *self._desired({}), *self.managed}
+    def _list_kept_settings(
+        self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts
+    ) -> list[str]:
+        """Return the settings that a replacement must keep: unrequested ones, `implied`, and those kept as found."""
+        requested = {"name", "command", *self._list_desired_settings({}), *self.managed}
         kept = {key for key in differences if key not in requested and not key.startswith("port ")}
         image = image_config(host, inspected, self.image)
         if not self.command and image is not None and inspected["Config"].get("Cmd") != image.get("Cmd"):
@@ -490,7 +531,7 @@ class ServiceContainer(Container):
             kept.add("restart")
         options = inspected["HostConfig"]
         current, desired = (
-            _ports(options),
+            _list_port_settings(options),
             {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()},
         )
         is_published = all(current.get(key, "").startswith(inside) for key, inside in desired.items())
@@ -505,31 +546,36 @@ class ServiceContainer(Container):
     def _is_as_found(self, setting: str, values: Pair, host: HostFacts) -> bool:
         return host.as_found.accepts_instead(f"container {self.name}: {setting}", *values)
 
-    def _reported(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
+    def _report_kept_settings(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
+        """Return a report-only change for the kept settings that nothing accepts; None if there are none."""
         foreign = {
             key: pair
             for key, pair in kept.items()
-            if key not in self.implied and not any(fnmatchcase(_kind(key), pattern) for pattern in self.allowed)
+            if key not in self.implied and not any(fnmatchcase(_name_setting(key), pattern) for pattern in self.allowed)
             if not self._is_as_found(key, pair, host)
         }
         if not foreign:
             return None
-        names = ", ".join(dict.fromkeys(map(_kind, foreign)))
+        names = ", ".join(dict.fromkeys(map(_name_setting, foreign)))
         summary = f"foreign settings are kept; accept them with allowed_settings: [{names}], or remove the container"
         return Change(summary, before_after(foreign), kept=True)
 
-    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
-        name = _name(inspected)
+    def _build_replacement_function(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
+        """Return the sh function `create` for a replacement.
+
+        Raises StepFailed if a unit starts the container, its image is gone, or a setting cannot be kept.
+        """
+        name = _get_container_name(inspected)
         if starters := starting_units(host, self.name):
             raise StepFailed(f"{name} must be recreated, but {starters[0]} starts it", "edit that unit, or disable it")
         if image_config(host, inspected, self.image) is None:
             message = f"could not determine the settings of {name}: its image {inspected['Image']} cannot be inspected"
             hint = f"load that image; or, to give up its settings and all files inside it: docker rm -f {name}"
             raise StepFailed(message, hint)
-        return super()._successor(inspected, kept, host)
+        return super()._build_replacement_function(inspected, kept, host)
 
 
-def _kind(setting: str) -> str:
+def _name_setting(setting: str) -> str:
     """Return the name of a setting's variable, or else of its option."""
     return setting.removeprefix("env ").partition(" ")[0]
 
@@ -549,19 +595,19 @@ def _is_up(inspected: Mapping[str, Any] | None) -> bool:
     return inspected is not None and inspected["State"]["Running"] and not inspected["State"].get("Restarting")
 
 
-def _name(inspected: Mapping[str, Any]) -> str:
+def _get_container_name(inspected: Mapping[str, Any]) -> str:
     name: str = inspected["Name"]
     return name.removeprefix("/")
 
 
-def _mount_sources(inspected: Mapping[str, Any]) -> dict[str, str]:
+def _map_mount_sources(inspected: Mapping[str, Any]) -> dict[str, str]:
     """Return the volume or the host's directory that holds each mounted path of a container."""
     sources = {}
     for mount in inspected.get("Mounts") or ():
         if mount.get("Name"):
             sources[mount["Destination"]] = f"volume {mount['Name']}"
         elif mount.get("Source"):
-            sources[mount["Destination"]] = _directory(mount["Source"])
+            sources[mount["Destination"]] = _normalize_directory(mount["Source"])
     return sources
 
 
@@ -627,13 +673,13 @@ docker update --restart no "$id" >/dev/null || back"""
 _DONE_OR_BACK = 'up || { report || :; back; }\ndocker rm "$id" >/dev/null\n'
 
 
-def _policy(policy: Mapping[str, Any]) -> str:
+def _format_restart_policy(policy: Mapping[str, Any]) -> str:
     """Return a restart policy as `docker run --restart` takes it."""
     name, count = policy.get("Name") or "no", policy.get("MaximumRetryCount") or 0
     return f"{name}:{count}" if name == "on-failure" and count else name
 
 
-def _ports(host: Mapping[str, Any]) -> dict[str, str]:
+def _list_port_settings(host: Mapping[str, Any]) -> dict[str, str]:
     """Return the published ports in a HostConfig."""
     ports: dict[str, list[str]] = {}
     for inside, bindings in (host.get("PortBindings") or {}).items():
@@ -643,7 +689,7 @@ def _ports(host: Mapping[str, Any]) -> dict[str, str]:
     return {port: ", ".join(sorted(insides)) for port, insides in ports.items()}
 
 
-def _volumes(host: Mapping[str, Any]) -> dict[str, str]:
+def _list_volume_settings(host: Mapping[str, Any]) -> dict[str, str]:
     """Return the volumes in a HostConfig, with the options that change what the container can do."""
     volumes = {}
     for bind in host.get("Binds") or ():
@@ -651,33 +697,35 @@ def _volumes(host: Mapping[str, Any]) -> dict[str, str]:
         given = ",".join(options).split(",")
         others = [option for option in given if option not in ("", "rw", "ro", "z", "Z", "rprivate")]
         extra = ["read-only"] * ("ro" in given) + others
-        volumes[f"volume {_directory(outside)}"] = _directory(inside) + (f" ({', '.join(extra)})" if extra else "")
+        volumes[f"volume {_normalize_directory(outside)}"] = _normalize_directory(inside) + (
+            f" ({', '.join(extra)})" if extra else ""
+        )
     for mount in host.get("Mounts") or ():
         source = mount.get("Source") or mount.get("Type") or "anonymous"
         read_only = " (read-only)" if mount.get("ReadOnly") else ""
-        volumes[f"volume {_directory(source)}"] = f"{_directory(mount['Target'])}{read_only}"
+        volumes[f"volume {_normalize_directory(source)}"] = f"{_normalize_directory(mount['Target'])}{read_only}"
     return volumes
 
 
-def _directory(path: str) -> str:
+def _normalize_directory(path: str) -> str:
     return path.rstrip("/") or "/"
 
 
-def _reveal(value: str | Secret) -> str:
+def _reveal_value(value: str | Secret) -> str:
     return value.reveal() if isinstance(value, Secret) else value
 
 
-def _masked(key: str, current: str) -> str:
-    """Return a current value of a container for a diff. The name of a variable may show that its value is a secret."""
+def _mask_setting(key: str, current: str) -> str:
+    """Return the current value of the setting `key` for a diff, masked if its name or form suggests a secret."""
     if not key.startswith("env ") or current in (ABSENT, NOT_SHOWN, _ANOTHER_SECRET):
         return mask(current)
     masked: str = mask_data({"name": key.removeprefix("env "), "value": current})["value"]
     return masked
 
 
-def _shown(value: str | Secret) -> str:
+def _format_variable(value: str | Secret) -> str:
     return "(secret)" if isinstance(value, Secret) else value
 
 
-def _added(state: Mapping[str, str]) -> str:
+def _format_creation_diff(state: Mapping[str, str]) -> str:
     return before_after({name: (ABSENT, value) for name, value in state.items()})

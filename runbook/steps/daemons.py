@@ -53,12 +53,14 @@ def roles_of_names(*names: str) -> tuple[Role, ...]:
 
 
 def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
-    """Return the roles whose daemon a unit is: by its names, or by what it runs, also in a shell or a container."""
+    """Return the roles whose daemon a unit runs, judged by its names and processes, also in a shell or a container."""
     unit = host.value(Unit(name)) or NO_UNIT
     processes = host.existing([Process(unit.main_pid)] if unit.main_pid else [])
     if processes and processes[0].is_shell:
         processes += host.existing(map(Process, host.need(Processes()).children(unit.main_pid)))
-    roles = roles_of_names(name, unit.id, *(program for process in processes for program in _programs(process)))
+    roles = roles_of_names(
+        name, unit.id, *(program for process in processes for program in _list_daemon_names(process))
+    )
     commands = " ".join([unit.properties.get("ExecStart", ""), *(process.command for process in processes)])
     if roles or not STARTS_CONTAINER.search(commands):
         return roles
@@ -66,7 +68,7 @@ def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
 
 
 def roles_of_containers(host: HostFacts, is_meant: Callable[[ContainerDetails], bool]) -> tuple[Role, ...]:
-    """Return the roles whose daemon runs in a container that `is_meant`, and not on the host. Raises FactUnknown."""
+    """Return the roles whose daemon runs only in a container for which `is_meant` is true. Raises FactUnknown."""
     units = (unit for unit, program in DAEMON_PROCESSES.items() if not daemon_processes(host, *program))
     found = ((unit, daemon) for unit in units for daemon in contained_processes(host, *DAEMON_PROCESSES[unit]))
     return roles_of_names(*(unit for unit, daemon in found if is_meant(daemon.container)))
@@ -79,7 +81,7 @@ def _is_started_by(commands: str, container: ContainerDetails) -> bool:
     return not {container.name, config["Image"]}.isdisjoint(re.split(r"[\s=]", commands))
 
 
-def _programs(process: ProcessDetails) -> list[str]:
+def _list_daemon_names(process: ProcessDetails) -> list[str]:
     if process.name == "java":
         return [word for word in process.arguments if _JAVA_DAEMON.fullmatch(word)]
     if re.fullmatch("docker(-current|-latest)?", process.name):  # `docker run` has that name too

@@ -1,4 +1,4 @@
-"""Docker images, loaded from archives that `docker save` made (document 5.3, 7.1).
+"""Steps that load Docker images from archives of `docker save` (the 2016 guide, 5.3 and 7.1).
 
 They need a Docker client of version 1.11 or later. Until Docker is installed and answers, a plan shows what will be
 done *once Docker answers*; in apply mode the step then fails, before anything is uploaded.
@@ -68,7 +68,7 @@ def archived(file: Path) -> Mapping[str, str]:
     Raises StepFailed if the file cannot be read or is not such an archive.
     """
     try:
-        return _archived(file)
+        return _read_image_ids(file)
     except (OSError, EOFError, tarfile.TarError, zlib.error, LookupError, ValueError, TypeError) as error:
         reason = error.strerror if isinstance(error, OSError) and error.strerror else "not an archive of `docker save`"
         raise StepFailed(
@@ -77,7 +77,8 @@ def archived(file: Path) -> Mapping[str, str]:
 
 
 @cached_until_modified
-def _archived(file: Path) -> Mapping[str, str]:
+def _read_image_ids(file: Path) -> Mapping[str, str]:
+    """Return the image ids by tag, from the archive's manifest.json and the configurations that it names."""
     small: dict[str, bytes] = {}
     with tarfile.open(file, "r|*") as archive:  # as a stream: seeking back in a gzipped archive unpacks it again
         for member in archive:
@@ -186,6 +187,10 @@ class Image(FactStep):
             return []  # `plan` reports it
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that loads the archive; None if the host has the image.
+
+        Raises StepFailed if the archive lacks the tag, or the load would take the tag from an `irreplaceable` image.
+        """
         if self.without_archive:
             return self._plan_by_tag(host)
         images = archived(self.file)
@@ -195,7 +200,7 @@ class Image(FactStep):
                 f"{self.file.name} does not contain {self.tag}; it has {', '.join(images) or 'no image with a tag'}",
                 "save the image under this tag (as `runbook images save` does), or correct the parameters",
             )
-        if later := self._later(host, f"+{self.tag}: {desired}\n"):
+        if later := self._plan_without_docker(host, f"+{self.tag}: {desired}\n"):
             return later
         image = host.value(InspectedImage(self.tag))
         current = image.id if image else ""
@@ -208,7 +213,7 @@ class Image(FactStep):
             )
         host.load([FileDigest(self._remote), *map(InspectedImage, self._other_tags)])
         change = self._plan_load(host, images, current, desired)
-        replaced = self._replaced_tags(host, images, current)
+        replaced = self._list_replaced_tags(host, images, current)
         if self.guard and replaced:
             return self.guard(change, replaced)
         return change
@@ -225,7 +230,7 @@ class Image(FactStep):
         diff = before_after({self.tag: (current or "no such image", desired)})
         return Change(summary, diff, actions=("load",), uploads=uploads)
 
-    def _replaced_tags(self, host: HostFacts, images: Mapping[str, str], current: str) -> list[str]:
+    def _list_replaced_tags(self, host: HostFacts, images: Mapping[str, str], current: str) -> list[str]:
         """Return the tags that the load takes away from other images of the host."""
         replaced = [familiar(self.tag)] if current else []
         for tag in self._other_tags:
@@ -236,18 +241,19 @@ class Image(FactStep):
 
     def _plan_by_tag(self, host: HostFacts) -> Change | None:
         diff = before_after({self.tag: ("no such image", "present")})
-        if later := self._later(host, diff):
+        if later := self._plan_without_docker(host, diff):
             return later
         if host.value(InspectedImage(self.tag)) is not None:
             return None
         return Change(f"load {self.file.name}, once it is on this machine", diff)
 
-    def _later(self, host: HostFacts, diff: str) -> Change | None:
+    def _plan_without_docker(self, host: HostFacts, diff: str) -> Change | None:
         if self.exists_on(host):
             return None
         return once_docker_answers(f"load {self.file.name}", host, diff)
 
     def script(self, change: Change) -> str:
+        """Return the sh text that loads the uploaded archive, checks for the tag, and deletes the upload."""
         if not change.actions:
             return NO_DOCKER
         remote, tag = quote(self._remote), quote(self.tag)
@@ -260,14 +266,14 @@ class Image(FactStep):
 
 
 def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name: str = "docker load") -> ApplyResult:
-    """Apply steps among which are images. Raises what `Hosts.apply` raises.
+    """Apply steps that include `Image` steps to the hosts, and return the result. Raises as `Hosts.apply` does.
 
     In plan and apply mode, ParameterError is raised first if a file that `roles` need is unusable. Verify mode needs no
     archive: without it an image must exist under its tag, and the comparison of its id is recorded as not evaluated.
     The same holds in every mode for images with `UNKNOWN_SHA256`, if the hosts have all of them.
     """
 
-    def of_host(host: HostParameters) -> list[Step]:
+    def list_host_steps(host: HostParameters) -> list[Step]:
         declared = steps(host) if callable(steps) else steps
         return [
             replace(step, without_archive=True) if isinstance(step, Image) and not step.has_archive else step
@@ -277,12 +283,12 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     if hosts and not hosts.managed():  # no archive is needed
         return hosts.apply(steps, name=name)
     if hosts.mode is not Mode.VERIFY:
-        inherited = _are_inherited(hosts.selected(), of_host)
+        inherited = _are_inherited(hosts.selected(), list_host_steps)
         hosts.site.check_files(roles, skip_unknown=inherited)
         if not inherited:
             return hosts.apply(steps, name=name, deadline=UPLOAD_DEADLINE)
 
-    images = {step for host in hosts.selected() for step in of_host(host) if isinstance(step, Image)}
+    images = {step for host in hosts.selected() for step in list_host_steps(host) if isinstance(step, Image)}
     if lacking := sorted({f"{image.tag} ({image.file})" for image in images if image.without_archive}):
         text = f"only the tag is verified of {', '.join(lacking)}: the archive is missing, or has another SHA-256"
         never_had_one = all(image.sha256 == UNKNOWN_SHA256 for image in images if image.without_archive)
@@ -290,7 +296,7 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
         check("the images are those of their archives", lambda: outcome, mode=hosts.mode)
         # A part of the desired state is left out, so the record must not attest that there is no drift.
         StepResult("archives", "ids of the images", Status.SKIPPED, text, routine=never_had_one).record()
-    return hosts.apply(of_host, name=name, deadline=UPLOAD_DEADLINE)
+    return hosts.apply(list_host_steps, name=name, deadline=UPLOAD_DEADLINE)
 
 
 def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[Step]]) -> bool:

@@ -1,4 +1,4 @@
-"""Where a step may install a package: only with RPM, and never beside a daemon that came from elsewhere."""
+"""Decide whether a step may install a package: only with RPM, and never beside a daemon from elsewhere."""
 
 from __future__ import annotations
 
@@ -35,22 +35,24 @@ def installed_as(host: HostFacts, name: str, desired: str | None) -> str:
     package = from_packages(host, InstalledPackage(name))
     if package is None:
         return ""
-    if desired in (None, package.version) or _numbers(package.version) != _numbers(desired or ""):
+    if desired in (None, package.version) or _extract_version_number(package.version) != _extract_version_number(
+        desired or ""
+    ):
         return package.version
     return str(desired) if package_manager(host) == "dpkg" else package.version
 
 
 def from_packages(host: HostFacts, fact: Fact[Value]) -> Value | None:
     """Return the value of a fact about packages; None also on a host without rpm and dpkg. Raises FactUnknown."""
-    return host.value(fact) if _may_answer(host, fact) else None
+    return host.value(fact) if _may_have_package_manager(host, fact) else None
 
 
 def has_packages(host: HostFacts, name: str) -> bool:
     """Return whether the host has rpm or dpkg. An answer about the package `name` proves that."""
-    return _may_answer(host, InstalledPackage(name))
+    return _may_have_package_manager(host, InstalledPackage(name))
 
 
-def _may_answer(host: HostFacts, fact: Fact[Value]) -> bool:
+def _may_have_package_manager(host: HostFacts, fact: Fact[Value]) -> bool:
     if not isinstance(host[fact], Unknown):
         return True
     platform = host[Platform()]
@@ -62,7 +64,7 @@ def package_manager(host: HostFacts) -> str:
     return host.need(Platform()).package_manager
 
 
-def _numbers(version: str) -> str:
+def _extract_version_number(version: str) -> str:
     match = re.search(_NUMBERS, version)
     return match[0] if match else version
 
@@ -75,17 +77,20 @@ def require_rpm(host: HostFacts, action: str) -> None:
 
 
 def unpackaged(host: HostFacts, units: Iterable[str]) -> tuple[DaemonSupport, str] | None:
-    """Find a daemon of a package that is not installed. Return its support, and its version if that shows.
+    """Return the support level and version of a daemon of `units` that exists without its package.
 
-    Return None if none runs, or only one whose package was removed under it. Raises FactUnknown.
+    The version is empty if it is unknown. Return None if there is no such daemon, or only one whose package was removed
+    under it. Raises FactUnknown.
     """
     for unit in units:
         for process in daemon_processes(host, *_PROCESSES[unit]):
             if not _was_removed(host, unit):
-                return support_for(host.need(Platform()), is_packaged=False), _version_of(host, unit, process)
+                return support_for(host.need(Platform()), is_packaged=False), _detect_daemon_version(
+                    host, unit, process
+                )
         if unit not in DOCKER and (contained := in_container(host, unit)):
             support = support_for(host.need(Platform()), container=contained.container.name)
-            return support, _version_of(host, unit, contained.process)
+            return support, _detect_daemon_version(host, unit, contained.process)
         if package_manager(host) != "rpm" and host.value(Unit(unit)) is not None:  # it is stopped
             return support_for(host.need(Platform())), ""
     return None
@@ -103,10 +108,13 @@ def _was_removed(host: HostFacts, name: str) -> bool:
     return unit.load == NO_UNIT.load or (bool(unit.fragment) and host.value(PathStatus(unit.fragment)) is None)
 
 
-def _version_of(host: HostFacts, unit: str, process: ProcessDetails) -> str:
+def _detect_daemon_version(host: HostFacts, unit: str, process: ProcessDetails) -> str:
+    """Return a running daemon's version from `docker info`, Marathon's arguments or libmesos; empty if unknown."""
     if unit in DOCKER:
         report = host[DockerInfo()]
-        return _numbers(report.value.values.get("Server Version", "")) if isinstance(report, Found) else ""
+        return (
+            _extract_version_number(report.value.values.get("Server Version", "")) if isinstance(report, Found) else ""
+        )
     if unit in MARATHON:
         pattern, text = rf"marathon-(?:assembly-)?({_NUMBERS})", " ".join(process.arguments)
     else:
@@ -117,7 +125,7 @@ def _version_of(host: HostFacts, unit: str, process: ProcessDetails) -> str:
 
 
 def instead_of_installing(host: HostFacts, name: str, desired: str | None, units: Iterable[str] = ()) -> Change | None:
-    """Judge a package that differs from the desired one. Return None if the runbook may install it.
+    """Return None if the runbook may install or replace a package, or else a report-only change.
 
     If the daemon of one of its `units` came from elsewhere, return a change that only reports that. Raises StepFailed
     if that daemon has another version, or if rpm does not manage the host.
@@ -125,7 +133,7 @@ def instead_of_installing(host: HostFacts, name: str, desired: str | None, units
     installed = installed_as(host, name, desired)
     if not installed and (daemon := unpackaged(host, units)):
         support, version = daemon
-        if version and desired and version != _numbers(desired):
+        if version and desired and version != _extract_version_number(desired):
             support.require(SupportLevel.INSTALL, f"replace {name} {version} by {desired}")
         summary = f"not evaluated: {name} is there without this package, and stays as it is: {support.cause}"
         return Change(summary, kept=True, is_evaluated=False)

@@ -53,7 +53,7 @@ class JsonMembers(EditedFile):
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:
         """Return a line for each of the step's members that the file has."""
         try:
-            current = self._parsed("\n".join(lines).encode().removeprefix(_BOM))
+            current = self._parse_object("\n".join(lines).encode().removeprefix(_BOM))
         except StepFailed:  # a subclass may tolerate such a file
             return ()
         names = dict.fromkeys((*self.members, *self.included))
@@ -66,6 +66,10 @@ class JsonMembers(EditedFile):
         return script
 
     def _edited(self, before: bytes) -> bytes:
+        """Return the content `before` with the members and list elements applied.
+
+        Raises StepFailed if it is invalid.
+        """
         mark = _BOM if before.startswith(_BOM) else b""
         if mark and not self.bom:
             raise StepFailed(
@@ -73,12 +77,12 @@ class JsonMembers(EditedFile):
                 f"remove the mark: sed -i '1s/^\\xEF\\xBB\\xBF//' {quote(self.path)}",
             )
         text = before.removeprefix(mark)
-        current = self._parsed(text)
+        current = self._parse_object(text)
         desired = merge_patch(current, self.members)
         for name in (*self.included, *self.excluded):
             elements = current.get(name) or []
             if not isinstance(elements, list):
-                raise self._refused(f"{name} is not a list")
+                raise self._build_error(f"{name} is not a list")
             kept = [element for element in elements if element not in self.excluded.get(name, ())]
             kept += [element for element in self.included.get(name, ()) if element not in kept]
             if kept or name in current:
@@ -89,24 +93,25 @@ class JsonMembers(EditedFile):
         written = json.dumps(desired, ensure_ascii=False, indent=indent[1].decode() if indent else 2)
         return mark + f"{written}\n".encode()
 
-    def _parsed(self, text: bytes) -> dict[str, JsonValue]:
+    def _parse_object(self, text: bytes) -> dict[str, JsonValue]:
+        """Return the JSON object in `text`; an empty one for a blank file. Raises StepFailed for anything else."""
         try:
-            document = json.loads(text if text.strip() else "{}", object_pairs_hook=_unique)
+            document = json.loads(text if text.strip() else "{}", object_pairs_hook=_build_unique_dict)
         except json.JSONDecodeError as error:
-            raise self._refused(f"line {error.lineno} is not JSON: {error.msg}") from error
+            raise self._build_error(f"line {error.lineno} is not JSON: {error.msg}") from error
         except UnicodeDecodeError as error:
-            raise self._refused("it is not UTF-8 text") from error
+            raise self._build_error("it is not UTF-8 text") from error
         except ValueError as error:  # a name that occurs twice
-            raise self._refused(str(error)) from error
+            raise self._build_error(str(error)) from error
         if not isinstance(document, dict):
-            raise self._refused("it does not contain a JSON object")
+            raise self._build_error("it does not contain a JSON object")
         return document
 
-    def _refused(self, reason: str) -> StepFailed:
+    def _build_error(self, reason: str) -> StepFailed:
         return StepFailed(f"{self.path}: {reason}", "correct the file by hand; nothing was changed")
 
 
-def _unique(pairs: Sequence[tuple[str, JsonValue]]) -> dict[str, JsonValue]:
+def _build_unique_dict(pairs: Sequence[tuple[str, JsonValue]]) -> dict[str, JsonValue]:
     names = [name for name, _ in pairs]
     if twice := {name for name in names if names.count(name) > 1}:
         raise ValueError(f"{min(twice)} occurs twice")

@@ -1,4 +1,4 @@
-"""SELinux labels of the host directories that containers use (document 6.3, 7.3).
+"""SELinux labels of the host directories that containers use (the 2016 guide, 6.3 and 7.3).
 
 The `docker` package of CentOS runs with `--selinux-enabled` (/etc/sysconfig/docker), docker-engine's unit does not.
 With this option, and SELinux enforcing, a process in a container can only access files with a container's type. A
@@ -51,6 +51,7 @@ class ContainerDirectory(FactStateStep):
         return (DirectoryLabels(self.path),)
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return the current and desired SELinux type of the directory and its entries, if Docker uses SELinux."""
         labels = host.value(DirectoryLabels(self.path))
         if labels is None or not is_switched_on(host, "selinux-enabled"):
             return {}

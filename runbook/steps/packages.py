@@ -82,13 +82,17 @@ class Package(FactStateStep, DaemonStep):
         return self.software.packages(self.saved.needs) if self.software and self.saved else ()
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that installs the package or replaces its version; None if it is as desired.
+
+        Raises StepFailed if the version is not exact, or `software` lacks the package.
+        """
         change = super().plan_on(host, pending)
         if change is None:
             return None
         if report := instead_of_installing(host, self.name, self.version, self.units):
             return report
         if self.version is None:
-            change = self._with_version(change, host, pending)
+            change = self._pin_version(change, host, pending)
         if self.software is None:
             if self.version and not yum.is_exact(self.version):
                 message = f"{self.version} is not an exact version of {self.name}, so yum would choose one"
@@ -99,8 +103,11 @@ class Package(FactStateStep, DaemonStep):
             raise StepFailed(*self.software.lacks(self.name, self.version))
         return with_files(change, self.software, [saved, *to_install(self._dependencies, host, saved.version)], host)
 
-    def _with_version(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
-        """Return the first installation with the version that it takes; without one if that is not known yet."""
+    def _pin_version(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
+        """Return `change` with the version to install: the one chosen earlier, or the newest.
+
+        Return it unchanged if that is not known yet.
+        """
         if self.chosen:
             version, remark = self.chosen, "as first planned"
         elif any(path == ANYTHING or path.startswith("/etc/yum") for path in pending):
@@ -172,6 +179,7 @@ class Rpm(FactStep, DaemonStep):
         return () if self.has_guards else roles_of_package(site, self.package)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that uploads and installs the file; None if the host has that version."""
         installed = installed_as(host, self.package, self.version)
         if installed == self.version:
             return None
@@ -187,4 +195,5 @@ class Rpm(FactStep, DaemonStep):
         return f"{MAIN}rpm {self._options(change)} {quote(self._remote)}\n"
 
     def _options(self, change: Change) -> str:
+        """Return the options of `rpm` that install the file, or replace another version with it."""
         return "-Uvh --oldpackage" if "replace" in change.actions else "-ivh"

@@ -1,4 +1,4 @@
-"""Paths of a daemon that every user of the host may write to."""
+"""Report the paths of a daemon that every user of the host may write to."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ class ClosedToOthers(FactStep, ReportOnlyStep):
         return [PathStatus(path) for path in self.paths]
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return a report-only change for the world-writable paths that are not kept as found, or None."""
         modes = {file.path: file.mode for file in host.existing(self.needed_facts) if file.kind != "link"}
         writable = [path for path, mode in modes.items() if mode & 0o002]
         writable = [path for path in writable if not host.as_found.accepts(f"mode of {path}", f"{modes[path]:o}")]

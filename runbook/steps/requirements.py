@@ -32,7 +32,7 @@ class _Capabilities(NamedTuple):
 
 def require_fit(software: Software, packages: Sequence[SavedPackage], host: HostFacts) -> None:
     """Raise StepFailed if packages that are installed together require another version than the host has."""
-    capabilities = {package.name: _capabilities(software.path(package)) for package in packages}
+    capabilities = {package.name: _read_capabilities(software.path(package)) for package in packages}
     brought = {name for own in capabilities.values() for name in own.provided}
     needed = sorted({name for own in capabilities.values() for name in own.required} - brought)
     host.load(map(ProvidedVersions, needed))
@@ -42,7 +42,7 @@ def require_fit(software: Software, packages: Sequence[SavedPackage], host: Host
         for package, own in capabilities.items()
         for name, version in own.required.items()
         if name in installed
-        if not any(_matches(version, present) for present in installed[name])
+        if not any(_is_same_version(version, present) for present in installed[name])
     }
     if conflicts:
         hint = (
@@ -52,13 +52,14 @@ def require_fit(software: Software, packages: Sequence[SavedPackage], host: Host
         raise StepFailed("; ".join(conflicts.values()), hint)
 
 
-def _matches(required: str, provided: str) -> bool:
-    """Compare two texts `[EPOCH:]VERSION[-RELEASE]`. A missing version or release matches any."""
+def _is_same_version(required: str, provided: str) -> bool:
+    """Return whether two texts `[EPOCH:]VERSION[-RELEASE]` agree. A missing version or release matches any."""
     pairs = zip(required.removeprefix("0:").split("-"), provided.removeprefix("0:").split("-"), strict=False)
     return not provided or all(left == right for left, right in pairs)
 
 
-def _capabilities(path: Path) -> _Capabilities:
+def _read_capabilities(path: Path) -> _Capabilities:
+    """Return what an RPM file provides, and the exact versions that it requires of other packages."""
     header = header_of(path)
     provided = frozenset(name.decode(errors="replace") for name in header.strings(Tag.PROVIDENAME))
     names = (name.decode(errors="replace") for name in header.strings(Tag.REQUIRENAME))

@@ -1,4 +1,4 @@
-"""The headers of RPM packages: a table of tagged values.
+"""Parse and serialize the headers of RPM packages. A header is a table of tagged values.
 
 Sources: rpm 4.11.3, lib/header.c, lib/rpmtag.h and lib/signature.c; Linux Standard Base 5.0, 'Package File Format'.
 """
@@ -133,9 +133,13 @@ def header_in(file: IO[bytes]) -> bytes:
 
 
 def headers_in(file: IO[bytes]) -> tuple[bytes, bytes]:
-    """Like `header_in`, but return the signature and the header."""
+    """Read an RPM file up to its payload, and return its signature and its header, both without `MAGIC`.
 
-    def next_header() -> bytes:
+    Raises ValueError.
+    """
+
+    def read_next_header() -> bytes:
+        """Read one header from `file`, and return it without its `MAGIC`."""
         start = file.read(16)
         length = 16 * int.from_bytes(start[8:12]) + int.from_bytes(start[12:])
         if not start.startswith(MAGIC) or length > 1 << 28:
@@ -145,6 +149,6 @@ def headers_in(file: IO[bytes]) -> tuple[bytes, bytes]:
         return start[8:] + rest
 
     file.read(LEAD_SIZE)
-    signature = next_header()
+    signature = read_next_header()
     file.read(-len(signature) % 8)  # its padding
-    return signature, next_header()
+    return signature, read_next_header()

@@ -80,14 +80,14 @@ def with_files(change: Change, software: Software, packages: Sequence[SavedPacka
 def install_script(change: Change) -> str:
     """Return the sh text that installs the uploads of a change. The files stay, for the next backup to find."""
     command = f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.uploads)}"
-    directories = {path for upload in change.uploads for path in _directories_of_ghosts(upload.local)}
+    directories = {path for upload in change.uploads for path in _list_ghost_directories(upload.local)}
     if directories:
         command += f" && (umask 022; mkdir -p {' '.join(map(quote, sorted(directories)))})"
     return f"{MAIN}{command}\n"
 
 
-def _directories_of_ghosts(package: Path) -> set[str]:
-    """Return the directories of the settings that a package leaves out. Not every version of rpm creates them."""
+def _list_ghost_directories(package: Path) -> set[str]:
+    """Return the directories of an RPM file's `%ghost %config` files. Not every version of rpm creates them."""
     header = header_of(package)
     files = zip(header.numbers(Tag.DIRINDEXES), header.numbers(Tag.FILEFLAGS), strict=False)
     wanted = {index for index, flags in files if flags & CONFIG and flags & GHOST}
@@ -96,7 +96,7 @@ def _directories_of_ghosts(package: Path) -> set[str]:
 
 @dataclass(frozen=True)
 class Dependencies(FactStep):
-    """The saved packages that a program needs, where a host lacks them and has no program `unless`."""
+    """Install the saved packages `files` that a host lacks, unless it has the program named by `unless`."""
 
     of: str
     software: Software = field(repr=False)

@@ -527,7 +527,7 @@ steady pid_of || failed "ended as soon as it had started: read its log"
 
 @dataclass(frozen=True)
 class CommandService(_ServiceBase):
-    """A service with start and stop commands instead of a unit, such as ZooKeeper's zkServer.sh (document 1.2).
+    """A service with start and stop commands instead of a unit, such as ZooKeeper's zkServer.sh (2016 guide, 1.2).
 
     The service counts as running if the process in `pid_file` exists and has `process` in its command line: the number
     in a stale pid file may belong to another program, or to a container, by now. `start` and `stop` are lists of words.

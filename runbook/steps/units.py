@@ -106,20 +106,24 @@ class PackagedUnit(FactStep, ReportOnlyStep):
         return (Unit(self.unit), PackageFiles(self.package), *verified)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return a report-only change that lists how the unit differs from its package; None if it does not."""
         if (
             from_packages(host, PackageFiles(self.package)) is None
             and (host.value(Unit(self.unit)) or NO_UNIT).fragment
         ):
             return Change(f"not evaluated: no package {self.package} to compare it with", kept=True, is_evaluated=False)
-        differences = self._since_adoption(host)
+        differences = self._find_drift_since_adoption(host)
         if not differences:
             return None
         return Change(
             f"{'; '.join(differences)}: the runbook leaves it as is", "".join(differences.values()), kept=True
         )
 
-    def _since_adoption(self, host: HostFacts) -> dict[str, str]:
-        """Return the `differences` that are not as found. A file with an entry is compared even if it is allowed."""
+    def _find_drift_since_adoption(self, host: HostFacts) -> dict[str, str]:
+        """Return the `differences` that `as_found` does not accept, and its entries that no longer hold.
+
+        A file with an entry is compared even if it is allowed.
+        """
         prefix, reported = f"{self.label}: ", self.differences(host)
         everything = replace(self, allowed=()).differences(host)
         found = [name.removeprefix(prefix) for name in host.as_found.entries if name.startswith(prefix)]
@@ -151,13 +155,13 @@ class PackagedUnit(FactStep, ReportOnlyStep):
         host.load(fact for group in groups for path in group for fact in (FileText(path), RealPath(path)))
         fragment, packaged, in_use, packaged_drop_ins = (UnitFile.all_of(host, group, paths) for group in groups)
 
-        differences = dict(self._unit_file(fragment, next(iter(packaged), None)))
+        differences = dict(self._compare_unit_file(fragment, next(iter(packaged), None)))
         if unit.load == "masked":
             undo = f"to undo: systemctl unmask {self.unit}"
             differences[f"{self.unit} is masked ({undo})"] = f"+{self.unit} -> /dev/null\n"
-        differences |= self._dropins(in_use, packaged_drop_ins)
+        differences |= self._compare_dropins(in_use, packaged_drop_ins)
         if self.verify:
-            differences |= self._edited_files(host.need(ChangedFiles(self.package)), fragment)
+            differences |= self._find_edited_files(host.need(ChangedFiles(self.package)), fragment)
         if unit.needs_reload:
             differences["systemd uses an older version of the unit (run `systemctl daemon-reload`)"] = ""
         return differences
@@ -165,7 +169,8 @@ class PackagedUnit(FactStep, ReportOnlyStep):
     def _is_allowed(self, path: str) -> bool:
         return path.rpartition("/")[2] in self.allowed
 
-    def _unit_file(self, fragment: Sequence[UnitFile], packaged: UnitFile | None) -> Iterator[tuple[str, str]]:
+    def _compare_unit_file(self, fragment: Sequence[UnitFile], packaged: UnitFile | None) -> Iterator[tuple[str, str]]:
+        """Yield a description and a diff if the unit file in use comes from no package, and is not allowed."""
         for file in fragment:
             if file.owned or file.path == (packaged and packaged.path) or self._is_allowed(file.path):
                 continue
@@ -175,7 +180,8 @@ class PackagedUnit(FactStep, ReportOnlyStep):
             diff = unified_diff(packaged.path, packaged.text.encode(), file.text.encode())
             yield f"{file.path} shadows {packaged.path}", diff or f"+{file.path} (same content)\n"
 
-    def _dropins(self, in_use: Sequence[UnitFile], packaged: Sequence[UnitFile]) -> Iterator[tuple[str, str]]:
+    def _compare_dropins(self, in_use: Sequence[UnitFile], packaged: Sequence[UnitFile]) -> Iterator[tuple[str, str]]:
+        """Yield a description and a diff for each foreign drop-in, and each packaged one that is not in use."""
         dropins = {file.path: file for file in in_use}
         for path, file in dropins.items():
             if not file.owned and path not in self.own and not self._is_allowed(path):
@@ -184,8 +190,10 @@ class PackagedUnit(FactStep, ReportOnlyStep):
             if file.path not in dropins:
                 yield f"the packaged drop-in {file.path} is disabled", f"-{file.path}\n"
 
-    def _edited_files(self, changed: Iterable[ChangedFile], fragment: Sequence[UnitFile]) -> Iterator[tuple[str, str]]:
-        """Return the programs and unit files of the package that were changed after its installation."""
+    def _find_edited_files(
+        self, changed: Iterable[ChangedFile], fragment: Sequence[UnitFile]
+    ) -> Iterator[tuple[str, str]]:
+        """Yield a description and a diff for each packaged program or unit file changed since its installation."""
         units = {file.path: file for file in fragment}
         for file in changed:
             flags, path = file.flags, file.path
@@ -240,12 +248,15 @@ class SafePaths(FactStateStep):
         return [PathStatus(path) for path in self.paths]
 
     def _files(self, host: HostFacts) -> list[HostFile]:
+        """Return the status of those `paths` that exist, without dangling links."""
         return [file for file in host.existing(map(PathStatus, self.paths)) if file.kind != "link"]
 
     def _owners(self, host: HostFacts) -> tuple[str, ...]:
+        """Return the users besides root that may own the paths. Subclasses may read them from the host."""
         return self.owners
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return the current and the desired mode and owner of each existing path, respecting `as_found`."""
         differences, owners = {}, self._owners(host)
         for file in self._files(host):
             current = {"mode": f"{file.mode:o}", "owner": file.owner}
@@ -260,6 +271,7 @@ class SafePaths(FactStateStep):
         return replace(super().change(differences), attributes={name: pair[1] for name, pair in differences.items()})
 
     def script(self, change: Change) -> str:
+        """Return the sh text that runs chmod or chown for each difference."""
         lines = ["set -e"]
         for action in change.actions:
             attribute, _, path = action.partition(" of ")

@@ -108,7 +108,7 @@ class RegistryContainer(ServiceContainer):
         inspected = None
         if isinstance(host[DockerInfo()], Found):
             self._refuse_second_registry(host)
-            inspected = self._existing(host)
+            inspected = self._find_existing_container(host)
         notes = registry_notes(inspected["Config"]["Image"] if inspected else "", self.image)
         if inspected is None:
             change = super().plan_on(host, pending)
@@ -125,7 +125,7 @@ class RegistryContainer(ServiceContainer):
 
     def _refuse_second_registry(self, host: HostFacts) -> None:
         """Raise StepFailed if a task of Mesos uses the directory of the images as its registry's storage."""
-        if (own := self._own(host)) and own["State"]["Running"]:
+        if (own := self._inspect_named_container(host)) and own["State"]["Running"]:
             return
         tasks = [row for row in host.value(RunningContainers()) or () if row.name.startswith(TASK_PREFIX)]
         for task in host.existing(InspectedContainer(row.id) for row in tasks):
@@ -191,7 +191,7 @@ class RegistryContainer(ServiceContainer):
 
     def _gets_another_image(self, inspected: Mapping[str, Any], host: HostFacts) -> bool:
         current: str = inspected["Image"]
-        return self._image_id(host) != current
+        return self._read_image_id(host) != current
 
     def _require_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> None:
         """Raise StepFailed unless the new container will have the configuration and the users of the current one."""

@@ -216,7 +216,9 @@ def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
         Lines(str(home / "edited"), [("^port=", "port=1")]),
         touch("flags", f"echo serve --api-token=undeclared-in-an-option {DECLARED} | tee /dev/stderr"),
         touch("hashes", "sha256sum ~/secret; cat ~/secret ~/secret ~/secret | base64"),
-        touch("created", f"{container._create((), {})}\ncat > ~/own <<EOF\nundeclared-in-a-document\nEOF"),
+        touch(
+            "created", f"{container._build_create_function((), {})}\ncat > ~/own <<EOF\nundeclared-in-a-document\nEOF"
+        ),
     ]
     shown = []
     for mode in ("plan", "apply"):
