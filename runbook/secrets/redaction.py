@@ -122,7 +122,7 @@ class Redactor:
         in one line.
         """
         if not value:
-            raise SecretError("the secret is empty", "store the secret there")
+            raise SecretError("the secret is empty", "store the secret in the variable, file or keyring entry")
         if len(value) < SHORTEST:
             raise SecretError(
                 f"the secret is shorter than {SHORTEST} characters and cannot be masked in outputs",

@@ -236,7 +236,7 @@ class _Checker:
         if not isinstance(value, dict):
             return self._refuse_type(place, value, "a mapping", "write `key: value` lines, or {key: value}")
         if secrets.is_reference(value, self.names) and isinstance(value["secret"], str):
-            message = "a mapping whose only key is `secret` is taken for a reference, which cannot stand here"
+            message = "a mapping whose only key is `secret` is read as a reference, which is not allowed here"
             return self.file.refuse(place, message, "write KEY: {secret: REFERENCE}, or add another key")
         return {
             name: self.value(inner, shape.get(name) or shape.get(_EVERY, _ANY), (*place, name))

@@ -131,13 +131,15 @@ def _resolve_item_key(item: dict[str, Any], file: ParameterFile, place: Location
     name, is_group = item.get("id", "/" if not place and _is_group(item, place) else None), _is_group(item, place)
     if not isinstance(name, str):
         message = (
-            "required field missing: this is no app and no group" if name is None else type_mismatch("a string", name)
+            "required field missing: every app and group needs an id"
+            if name is None
+            else type_mismatch("a string", name)
         )
         file.refuse((*place, "id"), message, _EXAMPLE)
         return None
     key = resolved(name, group)
     if "${" in name or "{{" in name:
-        message, hint = f"{shortened(name)!r} has a placeholder", "fill in the template, and name the result"
+        message, hint = f"{shortened(name)!r} has a placeholder", "fill in the template, and use the resulting file"
     elif key is None or not ((is_group and not key) or (name and is_app_id(key))):
         message, hint = f"{shortened(name)!r} is not the id of a Marathon app", APP_ID_HINT
     elif group and not key.startswith(f"{group}/"):

@@ -194,7 +194,7 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
         if role is None and form is None:
             similar = "" if " " in name else did_you_mean(name, _FLAG_ROLES)
             hint = similar or "restore the name that `adopt` wrote, or remove the entry"
-            yield ("as_found", name), "no step has a value of this name", hint
+            yield ("as_found", name), "unknown entry: no step reads this name", hint
             continue
         for host, value in values.items():
             place = ("as_found", name, host)
@@ -207,7 +207,11 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
             elif (
                 role and (field := _find_conflicting_zk_parameter(site, name, value)) and not site_hosts[host].read_only
             ):
-                yield place, f"names another znode than {field}", "give both the znode on which the cluster runs"
+                yield (
+                    place,
+                    f"the znode in this URL differs from {field}",
+                    "set both to the znode that the cluster uses",
+                )
             elif not (role and value is None) and not re.fullmatch(form or _ANY, value or ""):
                 yield place, f"not a value for {name}", "restore the value that `adopt` wrote, or remove it"
 

@@ -130,9 +130,9 @@ def _find_name_error(role: DaemonRole, name: str) -> Refusal | None:
     """Return message and hint if a setting's name is malformed, or another parameter decides it; else None."""
     is_flag = role in _FLAG_AS_VARIABLE
     if name.startswith(("-", "?")):
-        return f"a name does not begin with {name[0]}", f"write {name.lstrip('-?')}"
+        return f"a name must not begin with {name[0]}", f"write {name.lstrip('-?')}"
     if is_flag and name.startswith("no-"):
-        return "a switch is turned off by its value", f"write `{name.removeprefix('no-')}: false`"
+        return "the prefix no- is not supported", f"write `{name.removeprefix('no-')}: false`"
     if not re.fullmatch(r"[A-Za-z_]\w*" if is_flag else r"\w[\w.-]*", name, re.ASCII):
         characters = "letters, digits and _" if is_flag else "letters, digits and _ . -"
         return "not the name of a setting", f"write it as the daemon spells it, with {characters}"
@@ -142,7 +142,7 @@ def _find_name_error(role: DaemonRole, name: str) -> Refusal | None:
         if _is_among(flag, names):
             return "another parameter decides this setting", f"remove it here, and use {parameter}"
     if variable:
-        return "this variable stands for a flag", f"write {flag}"
+        return "this variable sets a flag, which must be declared by its own name", f"write {flag}"
     return None
 
 

@@ -90,5 +90,5 @@ def _find_upload_problems(
         return
     if actual != upload.sha256:
         message = f"{upload.file} has another SHA-256: {actual}"
-        hint = "find out which of the two is right: fetch the file again, or correct the parameter"
+        hint = "if the file is wrong, fetch it again; otherwise correct the parameter"
         yield file.problem((*location, "sha256"), message, hint)

@@ -49,13 +49,13 @@ def _explain_syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
         message, hint = characters.describe_lookalike(character)
         return f"is not JSON: the line {message}", hint
     if rest.startswith("```"):
-        return "is not JSON: the line is a fence of Markdown", "remove the line"
+        return "is not JSON: the line is a Markdown code fence", "remove the line"
     if rest.startswith(("//", "/*", "#")):
         return "is not JSON: JSON has no comments", "remove the comment, or name the file *.yml and write # comments"
     if re.match(r",\s*[\]}]", before[-1:] + rest) or re.match(r",\s*[\]}]", rest):
-        return "is not JSON: a comma stands before a closing bracket", "remove the comma"
+        return "is not JSON: trailing comma before a closing bracket", "remove the comma"
     if rest.startswith(("$", "{{", "{%")) or (before.endswith("{") and rest.startswith(("{", "%"))):
-        return "is not JSON: it has a placeholder of a template", "fill in the template, and name the result"
+        return "is not JSON: it has a placeholder of a template", "fill in the template, and use the resulting file"
     if rest and (character := characters.hidden(rest[0])):
         hint = "remove the character; inside a text, write \\n or \\t, or close its quotes"
         return f"is not JSON: the line {characters.describe_hidden(character)}", hint

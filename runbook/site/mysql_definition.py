@@ -187,7 +187,7 @@ def _check_placeholders(
     for place, name in used.items():
         if name not in known:
             hint = did_you_mean(name, known) or f"known: {', '.join(known)}"
-            file.refuse((*LOCATION, *place), "names no parameter that can stand here", hint)
+            file.refuse((*LOCATION, *place), "unknown placeholder", hint)
         elif name != "host" and getattr(mysql, name) is None:
             file.refuse((*LOCATION, *place), f"mysql.{name} has no value", f"set mysql.{name}")
     if is_refused(file):

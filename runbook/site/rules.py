@@ -137,7 +137,7 @@ def aliases_have_a_configuration(site: SiteParameters, file: ParameterFile) -> I
     for location, host in located_hosts(site, file):
         config = host.ssh.config if "config" in host.ssh.model_fields_set else site.ssh.config
         if host.ssh.alias is not None and config is None:
-            yield (*location, "ssh", "alias"), "no file defines this alias", "set `ssh.config: ~/.ssh/config`"
+            yield (*location, "ssh", "alias"), "an alias requires ssh.config", "set `ssh.config: ~/.ssh/config`"
 
 
 @rule("hosts.roles")
@@ -185,8 +185,8 @@ def hosts_share_their_packaging(site: OverridableSite, file: ParameterFile) -> I
 
     The flags of a daemon are written to the same files on all hosts.
     """
-    message = "this package takes its flags from other places than the site's version"
-    hint = "give the host `read_only: true` until both are of one kind"
+    message = "this version reads its flags from different files than the site's version"
+    hint = "give the host `read_only: true` until both versions read the same files"
     for location, host in located_hosts(site, file):
         if host.read_only or not host.overrides:
             continue
@@ -338,7 +338,10 @@ def _find_parameter_conflict(site: SiteParameters, role: DaemonRole, name: str, 
     allowed = f"allowed_{field}"
     by_default = type(site.value(section)).model_fields[allowed].default
     if name in site.value(f"{section}.{allowed}") and name not in by_default:
-        return f"{section}.{allowed} leaves this setting to others", "remove it from one of the two"
+        return (
+            f"this setting is also in {section}.{allowed}, which marks it as unmanaged",
+            "remove it from one of the two",
+        )
     if role == "marathon" and name in ("https_port", "disable_http"):
         described = str(site.value(f"marathon.{name}") or "false").lower()
         if (value or "false") != described:
@@ -563,7 +566,7 @@ def mysql_starts(site: SiteParameters, file: ParameterFile) -> Iterator[Violatio
         message = f"MySQL does not start with {MYSQL_DOES_NOT_START} MB (section 6.3)"
         yield "mysql.mem", message, "set 1024, the default"
     if site.mysql.user == "root":
-        yield "mysql.user", "root always exists, with root_password", "choose another name"
+        yield "mysql.user", "the user root already exists, and has mysql.root_password", "choose another name"
     if str(site.mysql.database).lower() in MYSQL_SYSTEM_DATABASES:
         message = f"{site.mysql.database} is a system database of MySQL"  # (6.4.1)
         yield "mysql.database", message, "choose another name"

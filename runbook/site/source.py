@@ -63,7 +63,7 @@ class ParameterFile:
         self.problems.append(problem)
         self.refused.add(location)
         if len(self.problems) >= MOST_PROBLEMS:
-            message = f"not read beyond its first {MOST_PROBLEMS:,} problems"
+            message = f"stopped reading after {MOST_PROBLEMS:,} problems"
             ending = Problem(self.path, 0, "", message, "check that this is the right file")
             raise ParameterError([ending, *self.problems])
 

@@ -400,7 +400,9 @@ def _read_directives(path: Path, base: Path, depth: int) -> tuple[Directive, ...
     status = path.stat()
     if status.st_uid not in (0, os.getuid()) or status.st_mode & stat.S_IWOTH:
         message = "another user can write this file, which can run commands"
-        raise ParameterError.of(path, "", message, f"own it, and run: chmod 600 {shlex.quote(str(path))}")
+        raise ParameterError.of(
+            path, "", message, f"make yourself its owner, then run: chmod 600 {shlex.quote(str(path))}"
+        )
     directives = []
     for number, line in enumerate(text.split("\n"), 1):
         parts = re.fullmatch(r"([^ \t=]*)[ \t]*=?[ \t]*(.*)", line.strip(" \t\r\f"), re.DOTALL)

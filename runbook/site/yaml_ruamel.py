@@ -109,7 +109,7 @@ def _explain_syntax_error(problem: str) -> tuple[str, str]:
         return "a tab is used for indentation", "indent with blanks"
     if "'`'" in problem:
         return (
-            "a value begins with `, or the line is a fence of Markdown",
+            "a value begins with `, or the line is a Markdown code fence",
             "remove the fence, or put the value in quotes",
         )
     if "undefined alias" in problem or "undefined tag handle" in problem:

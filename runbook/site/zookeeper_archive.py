@@ -39,5 +39,5 @@ def defect(archive: Path) -> str | None:
     if len({top for top, _, _ in paths}) != 1 or "bin/zkServer.sh" not in names:
         return "does not consist of one directory with bin/zkServer.sh"
     if not any(_JAR.fullmatch(member.name) for member in members):
-        return "has no zookeeper-VERSION.jar, like a release of the sources"
+        return "has no zookeeper-VERSION.jar: it may be a source release"
     return None

@@ -337,7 +337,7 @@ class _GateRounds(Generic[Client, State]):
             # Asking again would not show what differs.
             raise StepFailed(
                 f"{self._step.label}: the state changed while waiting for approval; nothing was changed",
-                "review the current state and run it again",
+                "review the current state, then repeat this command",
             )
         return [request for request in requests if request.plan not in self._approved]
 

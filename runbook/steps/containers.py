@@ -100,8 +100,8 @@ def way_out(holder: Published) -> str:
     """Return the hint for a port conflict with `holder`, a container that runs a different image."""
     if holder.is_task:
         return (
-            "restart its app in `runbook board`, which ends its tasks, after taking this port out of the port range "
-            "that the slaves offer to tasks (section 3.3)"
+            "remove this port from the range that the slaves offer to tasks (section 3.3), "
+            "then restart its app in `runbook board`, which ends its tasks"
         )
     return f"stop it (docker stop {holder.name}), publish it at another port, or choose another port in the parameters"
 
@@ -276,7 +276,7 @@ class Container(Restartable):
         if lost := [setting for setting, words in options.items() if words is None]:
             raise StepFailed(
                 f"{_get_container_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
-                f"recreate it by hand; or, to give them up with all files inside the container: "
+                f"recreate it by hand, or discard these settings and all files inside the container: "
                 f"docker rm -f {_get_container_name(inspected)}, then run this again",
             )
         return [word for words in options.values() for word in words or ()]
@@ -570,7 +570,7 @@ class ServiceContainer(Container):
             raise StepFailed(f"{name} must be recreated, but {starters[0]} starts it", "edit that unit, or disable it")
         if image_config(host, inspected, self.image) is None:
             message = f"could not determine the settings of {name}: its image {inspected['Image']} cannot be inspected"
-            hint = f"load that image; or, to give up its settings and all files inside it: docker rm -f {name}"
+            hint = f"load that image, or discard the settings and all files inside the container: docker rm -f {name}"
             raise StepFailed(message, hint)
         return super()._build_replacement_function(inspected, kept, host)
 

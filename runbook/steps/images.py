@@ -208,7 +208,7 @@ class Image(FactStep):
             return None
         if current and self.irreplaceable:
             raise StepFailed(
-                f"{self.tag} is another image on this host than in {self.file.name}: {self.irreplaceable}",
+                f"the image {self.tag} on this host differs from the one in {self.file.name}: {self.irreplaceable}",
                 "save the new image under a tag that begins with its version, and set that tag in the parameters",
             )
         host.load([FileDigest(self._remote), *map(InspectedImage, self._other_tags)])

@@ -47,7 +47,7 @@ def require_fit(software: Software, packages: Sequence[SavedPackage], host: Host
     if conflicts:
         hint = (
             f"install {', '.join(conflicts)} from the installation medium of this host, and run again; "
-            "or set the host up with the update level of the old hosts"
+            "or reinstall the host with the same OS updates as the old hosts"
         )
         raise StepFailed("; ".join(conflicts.values()), hint)
 

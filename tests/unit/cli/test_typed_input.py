@@ -190,7 +190,9 @@ def test_a_lookalike_is_named_with_its_line(clean: str, typed: str, line: int, c
 
 
 def test_a_fence_of_markdown_is_named() -> None:
-    assert "1: : a value begins with `, or the line is a fence" in refusal(lambda: parsed(f"```yaml\n{SITE}```\n"))
+    assert "1: : a value begins with `, or the line is a Markdown code fence" in refusal(
+        lambda: parsed(f"```yaml\n{SITE}```\n")
+    )
 
 
 def test_chinese_text_is_kept() -> None:

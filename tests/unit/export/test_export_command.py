@@ -86,7 +86,7 @@ def test_strict_needs_everything_mapped(fields: dict[str, Any], status: int) -> 
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ('{\n"id": "a",}', "apps.json:2: is not JSON: a comma stands before a closing bracket"),
+        ('{\n"id": "a",}', "apps.json:2: is not JSON: trailing comma before a closing bracket"),
         ("", "the file is empty"),
         ({"apps": []}, "the source has no app"),
         ({"id": "${env.NAME}"}, "the id has a placeholder"),

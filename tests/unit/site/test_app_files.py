@@ -103,7 +103,7 @@ def test_problems_of_all_files_are_shown_together() -> None:
         "apps/a.json:3: mem: duplicate key, first used in line 3",
         "demo.yml:4: nmae: unknown parameter",
     ]
-    assert found[2].endswith("is not JSON: a comma stands before a closing bracket")
+    assert found[2].endswith("is not JSON: trailing comma before a closing bracket")
 
 
 @pytest.mark.parametrize(
@@ -123,7 +123,7 @@ def test_problems_of_all_files_are_shown_together() -> None:
         ({"id": "mysql"}, "1: the section `mysql` already defines the app mysql"),
         ([WEB, WEB], "6: [1]: apps/x.json:2 already defines the app web"),
         ([WEB, {"id": "web/a"}], "2: [0]: /web cannot be both an app and the group of /web/a (apps/x.json:6)"),
-        ("```json\n{}\n```", "1: is not JSON: the line is a fence of Markdown"),
+        ("```json\n{}\n```", "1: is not JSON: the line is a Markdown code fence"),
         ("", "1: is not JSON: the file is empty"),
         ('{"id": "a",\n// note\n}', "2: is not JSON: JSON has no comments"),
         ('{"id": "a"\n，"cpus": 1}', "2: is not JSON: the line contains '，' (U+FF0C"),
@@ -279,6 +279,6 @@ def test_a_file_full_of_problems_is_not_read_to_its_end(tmp_path: Path, monkeypa
     monkeypatch.setattr("runbook.site.source.MOST_PROBLEMS", 10)
     (tmp_path / "numbers.json").write_text(str([1] * 1000))
     text = "{name: test, hosts: [{name: node1, address: 127.0.0.1, roles: [docker]}], app_files: [numbers.json]}"
-    with pytest.raises(ParameterError, match="not read beyond its first 10 problems") as refused:
+    with pytest.raises(ParameterError, match="stopped reading after 10 problems") as refused:
         Site.parse(text, tmp_path / "site.yml")
     assert len(refused.value.problems) < 15

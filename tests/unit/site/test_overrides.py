@@ -60,7 +60,7 @@ def test_a_view_has_the_values_of_one_host_only() -> None:
         ("{mesos.slave.port: 2181}", "already used by zookeeper.client_port on c"),
         ("{mesos.slave.ports: [8700, 8800]}", "ambiguous"),
         ("{marathon.http_port: 80}", "outside open_ports"),
-        ("{marathon.version: 1.5.1-1}", "other places"),
+        ("{marathon.version: 1.5.1-1}", "different files"),
     ],
 )
 def test_a_refused_override_is_one_problem_at_its_line(overrides: str, text: str) -> None:

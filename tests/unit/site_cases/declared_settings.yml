@@ -67,15 +67,15 @@ docker:
 #|   hint: write yes or no
 #| declared_settings.yml:19: zookeeper.settings.ssl.keyStore.password: the value is a secret, which a parameter file must not contain
 #|   hint: set it on the hosts by other means, and list its name in zookeeper.allowed_settings
-#| declared_settings.yml:25: mesos.master.flags.--offer_timeout: a name does not begin with -
+#| declared_settings.yml:25: mesos.master.flags.--offer_timeout: a name must not begin with -
 #|   hint: write offer_timeout
-#| declared_settings.yml:26: mesos.master.flags.no-root_submissions: a switch is turned off by its value
+#| declared_settings.yml:26: mesos.master.flags.no-root_submissions: the prefix no- is not supported
 #|   hint: write `root_submissions: false`
-#| declared_settings.yml:27: mesos.master.flags.roles: mesos.master.allowed_flags leaves this setting to others
+#| declared_settings.yml:27: mesos.master.flags.roles: this setting is also in mesos.master.allowed_flags, which marks it as unmanaged
 #|   hint: remove it from one of the two
 #| declared_settings.yml:28: mesos.master.flags.MESOS_QUORUM: another parameter decides this setting
 #|   hint: remove it here, and use the role mesos_master of the hosts
-#| declared_settings.yml:29: mesos.master.flags.MESOS_REGISTRY: this variable stands for a flag
+#| declared_settings.yml:29: mesos.master.flags.MESOS_REGISTRY: this variable sets a flag, which must be declared by its own name
 #|   hint: write registry
 #| declared_settings.yml:31: mesos.master.flags.weights: contains a newline (U+000A)
 #|   hint: write one line of visible characters (`>-` in YAML folds lines into one)

@@ -18,7 +18,7 @@ mysql:
 #|   hint: set 0: Mesos assigns a port to each
 #| mysql_that_cannot_start.yml:9: mysql.host_port: 3306 is outside mesos.slave.ports [8401-8599,8601-9100]: no offer contains it (section 6.3)
 #|   hint: set 0, or a port within these ranges
-#| mysql_that_cannot_start.yml:10: mysql.user: root always exists, with root_password
+#| mysql_that_cannot_start.yml:10: mysql.user: the user root already exists, and has mysql.root_password
 #|   hint: choose another name
 #| mysql_that_cannot_start.yml:11: mysql.database: MySQL is a system database of MySQL
 #|   hint: choose another name

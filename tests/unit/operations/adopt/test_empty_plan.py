@@ -243,8 +243,8 @@ def test_a_parameter_that_an_entry_displaces_is_named(adopt, cluster: DrawnClust
 @pytest.mark.parametrize(
     ("entry", "message"),
     [
-        ("mesos_slave.resourses: {a: x}", "no step has a value of this name"),
-        ("mesos_master.zk: {a: 'zk://a:2181/other'}", "names another znode than mesos.zk_path"),
+        ("mesos_slave.resourses: {a: x}", "unknown entry: no step reads this name"),
+        ("mesos_master.zk: {a: 'zk://a:2181/other'}", "the znode in this URL differs from mesos.zk_path"),
         ("mode of /etc: {b: '755'}", "no host is called b"),
         ("mode of /etc: {a: u+x}", "not a value for mode of /etc"),
         ("owner of /etc: {a: null}", "not a value for owner of /etc"),

@@ -76,7 +76,7 @@ def test_without_an_archive_nothing_is_installed() -> None:
 @pytest.mark.parametrize(
     ("names", "message"),
     [
-        (("zk/bin/zkServer.sh", "zk/pom.xml"), "like a release of the sources"),
+        (("zk/bin/zkServer.sh", "zk/pom.xml"), "it may be a source release"),
         (("bin/zkServer.sh", "lib/zookeeper-3.8.4.jar"), "does not consist of one directory"),
         ((*RELEASE, "zk/../x"), "leads out of its directory"),
     ],
