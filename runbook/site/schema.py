@@ -372,9 +372,8 @@ class MesosParameters(Parameters):
     # null: `apache` from 1.5 on if the release is a plain number, as in 1.11.0-1.el7
     packaging: Literal["mesosphere", "apache"] | None = None
     zk_path: ZnodePath = "/mesos"  # the znode of the masters (1.1)
-    cluster: Annotated[str, AfterValidator(_check_cluster_name)] | None = (
-        None  # the name of the cluster in the master's web UI
-    )
+    # the name of the cluster in the master's web UI
+    cluster: Annotated[str, AfterValidator(_check_cluster_name)] | None = None
     # `user:password` in the ZooKeeper URL of the masters, for a cluster that has it there
     zk_digest: SecretReference | None = None
     credentials: SecretReference | None = None  # `user:password`, if masters or slaves ask HTTP clients for it
