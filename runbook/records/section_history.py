@@ -10,9 +10,8 @@ from runbook._util.wording import plural
 from runbook.outcomes import Outcome
 from runbook.records.grouping import result_of
 from runbook.records.journal import Entry
-from runbook.remote.active_checks import WriteState
 from runbook.remote.executions.execution import Execution, ExecutionLog
-from runbook.remote.modes import DOES_NOT_APPLY, Mode, Status, Verdict
+from runbook.remote.modes import DOES_NOT_APPLY, Mode, Status, Verdict, WriteState
 
 
 @dataclass

@@ -11,20 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from enum import StrEnum
 
 from runbook.events import emit
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, WriteState
 
 EVENT = "active_check"
-
-
-class WriteState(StrEnum):
-    """How far the write of a test has come. One that is only `begun` may or may not have arrived."""
-
-    PLANNED = "planned"
-    BEGUN = "begun"
-    DONE = "done"
 
 
 @dataclass(frozen=True)

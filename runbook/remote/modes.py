@@ -49,3 +49,11 @@ class Verdict(StrEnum):
 
 DOES_NOT_APPLY = "does not apply"
 """Shown in place of `not evaluated` if there was nothing to check, such as on a site without the service."""
+
+
+class WriteState(StrEnum):
+    """How far the write of a test has come. One that is only `begun` may or may not have arrived."""
+
+    PLANNED = "planned"
+    BEGUN = "begun"
+    DONE = "done"
