@@ -124,8 +124,9 @@ class DataPart(RestorablePart):
         notes += [
             Note.warning(
                 f"{directory} is a mount point: its files move to {WORK}/before-restore-TIME within it, which no "
-                "backup saves. To undo the restore, stop the app and move them back. If the app rejects or changes "
-                f"files that are not its own, move {WORK} to another disk before you start it"
+                "backup saves. To undo the restore, stop the app, move the restored files out, and then these back. "
+                f"If the app rejects or changes files that are not its own, move {WORK} to another disk before you "
+                "start it"
             )
             for directory in mounted
         ]
@@ -173,8 +174,8 @@ class DataPart(RestorablePart):
             self._run(target, target.directory.swap_script(now), "replace")
         for target in plan.replaced:  # a restored directory may have brought a link
             self._require_in_place(target)
-            if target.is_continued:
-                self._require_as_saved(backup, target)
+            if target.is_continued and not self._has_attributes(backup, target, self._require_as_saved(backup, target)):
+                reasons[target.directory.item] = ATTRIBUTES_DIFFER
         for target in (*plan.replaced, *plan.switched):
             self._run(target, target.directory.unmark_script(), "finish")
         return reasons
@@ -202,11 +203,13 @@ class DataPart(RestorablePart):
                 message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
                 raise BackupError(message, "restore again: the plan then names that directory")
 
-    def _require_as_saved(self, backup: Backup, target: DataTarget) -> None:
-        """Raise StepFailed if the files of a directory differ from the backup after a continued switch."""
-        if target.directory.summary(self.hosts) != self._summary(backup, target):
+    def _require_as_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        """Return a directory as read back after a continued switch. Raises StepFailed if its files differ."""
+        current = target.directory.summary(self.hosts)
+        if current != self._summary(backup, target):
             message = f"{target.directory} differs from the backup: it was changed after a restore was interrupted"
             raise StepFailed(message, "restore again: that moves its files aside too")
+        return current
 
     def _saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
         """Return the apps of each selected directory. Raises BackupError for an unknown app or host."""

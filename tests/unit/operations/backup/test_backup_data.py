@@ -324,6 +324,18 @@ def test_another_backup_replaces_a_half_restored_mount_point(
 
 
 @pytest.mark.long(part="variants")
+def test_a_continued_restore_reports_attributes_that_are_lost(
+    part: DataPart, mounted: MountPoint, server: SshServer, tmp_path: Path
+) -> None:
+    os.setxattr(mounted.path / "-n", "user.note", b"saved")
+    backup = saved(part, tmp_path / "store")
+    (mounted.path / "-n").write_text("later")
+    interrupt_move(part, server, backup, 4, tmp_path)
+    os.removexattr(mounted.path / ".runbook-restore/restoring/-n", "user.note")  # as on a disk without attributes
+    assert list(part.restore(backup, part.plan(backup)).values()) == [data_part.ATTRIBUTES_DIFFER]
+
+
+@pytest.mark.long(part="variants")
 def test_recovered_files_are_data(part: DataPart, mounted: MountPoint, tmp_path: Path) -> None:
     recovered = mounted.path / "lost+found/#12"
     recovered.write_text("recovered")
