@@ -58,6 +58,7 @@ class Approval:
     second: waits for the second person, and returns the name or None.
     count_tasks: returns the number of tasks by app, for the cost shown at a gate.
     is_redundant: whether every service keeps its quorum during a rolling restart.
+    refusals: if it is not None, the requests that were refused, by their `consequences`. They are not asked again.
     """
 
     yes: bool = False
@@ -70,6 +71,7 @@ class Approval:
     one_person: frozenset[str] = field(default=frozenset(), kw_only=True)
     count_tasks: Callable[[], Mapping[str, int]] = field(default=dict, repr=False, compare=False, kw_only=True)
     is_redundant: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    refusals: dict[frozenset[str], GateRefused] | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, site: Site, yes: bool = False) -> Approval:
@@ -117,6 +119,8 @@ class Approval:
         """
         require_fresh_facts()
         request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
+        if self.refusals and request.consequences in self.refusals:
+            raise self.refusals[request.consequences]
         answer = self._answer(request)
         second, problem = None, None
         if answer.approved and any(map(self.needs_two, request.gates)):
@@ -130,7 +134,10 @@ class Approval:
             answer = replace(answer, approved=second is not None)
         self._record_answer(request, answer, second)
         if not answer.approved:
-            raise self._build_refusal(request, problem).with_parts(_format_not_approved(request), gate=name)
+            refusal = self._build_refusal(request, problem).with_parts(_format_not_approved(request), gate=name)
+            if self.refusals is not None:
+                self.refusals[request.consequences] = refusal
+            raise refusal
         return answer
 
     def foresee(

@@ -10,9 +10,12 @@ from runbook import events
 from runbook.errors import CheckFailed, HostUnreachable, RecordError, StepFailed
 from runbook.facts.fact import FactUnknown
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine import rollback
 from runbook.remote.engine.life_cycle import HostUndo
 from runbook.remote.engine.restarts import CallRestarts
 from runbook.remote.engine.rollback import DaemonHealth
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.ssh import silence
@@ -55,7 +58,7 @@ def notes():
 
 
 def call_on(*hosts: Host, checked=None, peers="abc", **options) -> CallRestarts:
-    return CallRestarts(hosts, [], undo_log(*hosts), None, checked or health(), peers=list(peers), **options)
+    return CallRestarts(hosts, [], undo_log(*hosts), Approval(), checked or health(), peers=list(peers), **options)
 
 
 def having(host: Host, **attributes) -> Host:
@@ -392,3 +395,47 @@ def test_the_files_of_skipped_restarts_are_reported_in_one_line_unless_a_host_fa
     assert "untried" not in "".join(
         call_on(Host(restarts=[replace(TILL, failed="new")], daemons=BOTH), *hosts).conclude().lines
     )
+
+
+# further attempts after an outage
+
+
+def returning_after_the_first_attempt(host: Host, monkeypatch) -> Host:
+    host.error = HostUnreachable("down")
+    monkeypatch.setattr(silence, "_await_return", lambda *_: setattr(host, "error", None))
+    return host
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_waiting_host_is_restored_or_named_also_if_the_failed_restart_has_no_way_back(returns, monkeypatch):
+    other = waiting(error=HostUnreachable("refused"))
+    if returns:
+        returning_after_the_first_attempt(other, monkeypatch)
+    report = call_on(having(Host(restarts=[MIGRATES]), failed_scripts=["shop"]), other).conclude()
+    assert other.done == ([CONF] if returns else [])
+    assert ("b: may still have the new files: refused" in report.lines) is not returns
+
+
+def test_a_refused_gate_is_not_asked_again_because_another_host_was_away(monkeypatch):
+    asked = []
+
+    def refuse(request, require_reason):
+        asked.append(request.question)
+        return GateAnswer(False)
+
+    def ask(run, steps, approval, conditions):
+        approval.ask("restart-docker", f"restart {run.host}")
+
+    monkeypatch.setattr(rollback, "apply_rollback_steps", ask)
+    call = call_on(Host(restarts=[FAILED]), waiting(error=HostUnreachable("refused")), Host("c", restarts=[FAILED]))
+    report = replace(call, approval=Approval(terminal=refuse)).conclude()
+    assert asked == ["restart a", "restart c"]
+    assert sum("the rollback failed: gate 'restart-docker'" in line for line in report.lines) == 2
+    assert report.hint.startswith("complete the rollback")
+
+
+@pytest.mark.parametrize(("outcomes", "hint"), [({}, "correct the setting"), ({SHOP: Status.FAILED}, "repair")])
+def test_the_hint_of_an_ended_rollback_outlasts_the_outage_of_another_host(outcomes, hint, monkeypatch):
+    other = returning_after_the_first_attempt(Host("b", writes=[]), monkeypatch)
+    report = call_on(Host(restarts=[FAILED], outcomes=outcomes), other, checked=health("a", "b")).conclude()
+    assert report.hint.startswith(hint)

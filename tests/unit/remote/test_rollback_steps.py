@@ -269,6 +269,12 @@ def test_a_daemon_is_started_unless_it_has_recovered(timeouts, instance, writes,
     assert (SHOP in host.done) is is_started
 
 
+def test_a_former_daemon_that_runs_again_gets_time_to_rejoin_before_a_second_restart(timeouts):
+    host = Host(instance="later", restarts=[FAILED], writes=[])
+    made = roll_back(host, checked=DaemonHealth(lambda host: CheckOutcome(bool(timeouts), "it joins"), patience=7.0))
+    assert (host.done, made.report.lines) == ([], [WELL])
+
+
 @pytest.mark.parametrize(
     ("instance", "is_spare", "done"), [("new", False, []), ("new", True, [SHOP]), ("", False, [SHOP])]
 )
