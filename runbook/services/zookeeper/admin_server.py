@@ -26,7 +26,7 @@ _PROPERTY = re.compile(r"zookeeper\.(admin\.(?:enableServer|serverPort))=([A-Za-
 
 @dataclass(frozen=True)
 class AdminServer:
-    """The admin server on a host whose services need `ports`, which are given with their parameters."""
+    """The admin server on one host. `ports`: each port that a service there needs, with the name of its parameter."""
 
     home: str
     conf_dir: str
@@ -43,7 +43,9 @@ class AdminServer:
 
         Raises StepFailed if an administrator switched it on at such a port.
         """
-        given = self._properties(host) | {key: value for key, value in config.values.items() if key in (ENABLED, PORT)}
+        given = self._read_java_properties(host) | {
+            key: value for key, value in config.values.items() if key in (ENABLED, PORT)
+        }
         port = given.get(PORT, "8080")
         field = next((field for needed, field in self.ports if str(needed) == port), None)
         if given.get(ENABLED) == "false" or field is None or not self._has_jetty(host):
@@ -60,12 +62,12 @@ class AdminServer:
         """The files that may set Java properties."""
         return [FileText(f"{self.conf_dir}/{name}") for name in ("zookeeper-env.sh", "java.env", "environment")]
 
-    def _properties(self, host: HostFacts) -> dict[str, str]:
+    def _read_java_properties(self, host: HostFacts) -> dict[str, str]:
         text = "\n".join(file.text for file in host.existing(self.needed_facts) if file.kind == "file")
         return dict(_PROPERTY.findall(re.sub("#.*", "", text)))
 
     def _has_jetty(self, host: HostFacts) -> bool:
-        """Debian's zkServer.sh takes the libraries from CLASSPATH in the file `environment`."""
+        """Return whether Jetty is installed: in `lib`, or (Debian) in the CLASSPATH of the file `environment`."""
         if re.search("jetty.*server", text_of(host, f"{self.conf_dir}/environment") or ""):
             return True
         return bool(entries(host, f"{self.home}/lib", "jetty-server*.jar"))

@@ -84,6 +84,7 @@ class MemberUnit(EditedFile):
         return (*super().needed_facts, *HostMember.needed_facts(self.site), _PACKAGED)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the unit file for the member's user. Raises StepFailed if something else starts ZooKeeper."""
         member = HostMember(self.site, host)
         starters = [*boot_starters(host), member.unit, *(file.path for file in host.existing([_PACKAGED]))]
         own = ("", UNIT, f"/etc/systemd/system/multi-user.target.wants/{UNIT}")
@@ -92,6 +93,7 @@ class MemberUnit(EditedFile):
         return super(MemberUnit, replace(self, user=member.user)).plan_on(host, pending)
 
     def _edited(self, before: bytes) -> bytes:
+        """Return the content of the unit. Raises StepFailed for a foreign unit file or an unsafe user name."""
         if before and not before.startswith(OWN_UNIT.encode()):
             raise StepFailed(f"{self.path} exists, and the runbook did not write it", _OTHER_WAY)
         if not re.fullmatch(r"[\w.@][\w.@-]*", self.user):  # read on the host, and part of a command in the unit

@@ -70,19 +70,23 @@ class ZooKeeper(Chapter):
         return self.hosts("zookeeper").for_daemons()
 
     def examine_site(self) -> None:
+        """Refuse containers, missing archives, and member lists or ports that would break the ensemble.
+
+        The run then uses `site_with_reverted`. No host is changed.
+        """
         refuse_containers(self._members.selected(), "zookeeper")
         self._chapter_run.use_site(self.site_with_reverted)
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._chapter_run.is_included:
-            running = self._running_members()
+            running = self._read_running_members()
             refuse_partial_list(self.site, running)
             refuse_split(self.site, running)
             refuse_other_port(self.site, running)
 
     def site_with_reverted(self) -> Site:
-        """Return the site with the former values of the settings whose lines were deleted."""
+        """Return a copy of the site in which settings deleted from the parameters have their former values."""
         members, parameters = self._members.selected(), self.site.zookeeper
         allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
         settings = [
@@ -108,7 +112,7 @@ class ZooKeeper(Chapter):
             lambda host: (*install.installation(self.site.on(host)), *identity(self.site, host)),
             name="myid",
             deadline=UPLOAD_DEADLINE if install.is_declared(self.site) else DEADLINE,
-            read_by=self._daemon,
+            read_by=self._list_daemon_steps,
         )
 
     @section("2.2.2", "List of members")
@@ -120,9 +124,9 @@ class ZooKeeper(Chapter):
         """
         defers = self.mode is not Mode.VERIFY
         steps = partial(settings, self.site, defers=defers)
-        return self._members.apply(steps, name="zoo.cfg", read_by=self._daemon)
+        return self._members.apply(steps, name="zoo.cfg", read_by=self._list_daemon_steps)
 
-    def _daemon(self, host: HostParameters) -> list[Step]:
+    def _list_daemon_steps(self, host: HostParameters) -> list[Step]:
         return [service(self.site.on(host))]
 
     @section("2.2.2 foreign", "Foreign settings")
@@ -142,7 +146,7 @@ class ZooKeeper(Chapter):
                 emit_note(Note(f"{finding.subject} keeps {finding.evidence}; {finding.hint}"))
         return findings
 
-    def _running_members(self) -> dict[str, RunningMember]:
+    def _read_running_members(self) -> dict[str, RunningMember]:
         """Return the process and the zoo.cfg of each host that answers."""
         return running_members(self.site, self._members)
 
@@ -153,18 +157,18 @@ class ZooKeeper(Chapter):
         A member is stopped only if the others keep a quorum, and must serve again before the next one is stopped.
         Raises ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
         """
-        running = self._running_members()
+        running = self._read_running_members()
         manual = [host.name for host in self._members if not self.site.on(host).zookeeper.start_at_boot]
         way = f"`systemctl disable {UNIT}` ends its starts at boot"
         name_leftover(self._members.only(*manual), UNIT_FILE, OWN_UNIT, "zookeeper.start_at_boot", way)
         if self.mode is Mode.PLAN:
-            self._show_data_left_out(running)
+            self._fail_if_data_hosts_unselected(running)
         if self.mode is Mode.APPLY:
-            self.store("marathon", lambda: _summary(before_restart(self.site)))
+            self.store("marathon", lambda: _summarize_marathon(before_restart(self.site)))
         return self._start_in_turn(EnsembleStart(self.site, self.mode, self._members, running))
 
     def _start_in_turn(self, start: EnsembleStart) -> ApplyResult:
-        """Start the members, and note for `check_marathon` whether one may have been restarted, or would be."""
+        """Run the rolling start. Set `_restarted` if a member was, may have been, or would be restarted."""
         earlier = self._restarted
         self._restarted = True  # a call that fails may have restarted members
         try:
@@ -175,7 +179,7 @@ class ZooKeeper(Chapter):
         self._restarted = earlier or result.changed
         return result
 
-    def _show_data_left_out(self, running: Mapping[str, RunningMember]) -> None:
+    def _fail_if_data_hosts_unselected(self, running: Mapping[str, RunningMember]) -> None:
         """Fail a plan whose apply `MemberGuard` will refuse, because `--hosts` leaves out the members with data."""
         selected = [host.name for host in self._members.selected()]
         stopped = [host for host in selected if host in running and not running[host].pid]
@@ -188,7 +192,7 @@ class ZooKeeper(Chapter):
 
     @section("1.2 state", "State of the members")
     def show_state(self) -> Table:
-        """Return what every member reports."""
+        """Return a table of each member's mode and statistics."""
         return Ensemble.ask(self.site).table()
 
     @section("1.2 members", "Every member serves")
@@ -247,7 +251,9 @@ class ZooKeeper(Chapter):
     @section("1.2 logs", "Last lines of each log")
     def show_logs(self, lines: int = _LINES) -> Table:
         """Return the newest log of each member, and its last lines."""
-        newest = self._members.examine(lambda host: _newest_log(host, self.site.on(host.name).zookeeper.log_dir, lines))
+        newest = self._members.examine(
+            lambda host: _read_newest_log(host, self.site.on(host.name).zookeeper.log_dir, lines)
+        )
         rows = []
         for host, log in newest.items():
             rows.append((host, "", "", str(log)) if isinstance(log, Unknown) else (host, *log))
@@ -270,13 +276,13 @@ class ZooKeeper(Chapter):
         return self.find_causes() if section in ("1.2", "1.2 members", "1.2 leader") else None
 
 
-def _summary(marathon: CheckOutcome) -> dict[str, object]:
+def _summarize_marathon(marathon: CheckOutcome) -> dict[str, object]:
     """Summarize Marathon's state before a restart, for use by the check after the restart."""
     problem = "" if marathon.holds else marathon.text
     return {"problem": problem, "ran": marathon.applies and marathon.evaluated, "absent": not marathon.applies}
 
 
-def _newest_log(host: HostFacts, directory: str, lines: int) -> tuple[str, str, str]:
+def _read_newest_log(host: HostFacts, directory: str, lines: int) -> tuple[str, str, str]:
     """Return the path and the size of a member's newest log, and its last lines."""
     log = newest_log(host, directory)
     if log is None:

@@ -123,10 +123,12 @@ def parse_settings(text: str) -> Iterator[PropertyLine]:
                 index += 1
         match = re.match(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*[=:]?[ \t\f]*(.*)", line, re.DOTALL)
         assert match is not None  # the pattern matches any text
-        yield PropertyLine(_unescaped(match[1]).strip(_BLANKS), _unescaped(match[2]).strip(_BLANKS), first, index)
+        yield PropertyLine(_unescape(match[1]).strip(_BLANKS), _unescape(match[2]).strip(_BLANKS), first, index)
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
+    """Return a key or value of a properties file with its backslash escapes decoded."""
+
     def replacement(escape: re.Match[str]) -> str:
         if escape[1]:
             return chr(int(escape[1], 16))
@@ -167,12 +169,12 @@ class ServerLine:
         other = ServerLine.parse(desired)
         return (
             other is not None
-            and other._endpoints(machine) <= self._endpoints(machine)
+            and other._resolve_endpoints(machine) <= self._resolve_endpoints(machine)
             and self.observer == other.observer
             and self.client_port in (None, client_port)
         )
 
-    def _endpoints(self, machine: MachineReport | None) -> set[tuple[frozenset[str], int, int | None]]:
+    def _resolve_endpoints(self, machine: MachineReport | None) -> set[tuple[frozenset[str], int, int | None]]:
         return {
             (frozenset((machine.resolve(host) if machine else ()) or (host,)), quorum_port, election_port)
             for host, quorum_port, election_port in self.addresses
@@ -332,7 +334,7 @@ def foreign_settings(config: ZooCfg, allowed: Collection[str], desired: Mapping[
                 return value in ("-1", str(SESSION_TICKS[key] * ticks))
         return key in OWN or key in desired or DEFAULTS.get(key, "\0").lower() == value.lower()
 
-    return {key: value for key, value in values.items() if not expected(key, value) and not _matches(key, allowed)}
+    return {key: value for key, value in values.items() if not expected(key, value) and not _matches_any(key, allowed)}
 
 
 SESSION_TICKS = {"minSessionTimeout": 2, "maxSessionTimeout": 20}
@@ -341,8 +343,8 @@ SESSION_TICKS = {"minSessionTimeout": 2, "maxSessionTimeout": 20}
 def foreign_properties(command: str, allowed: Collection[str]) -> dict[str, str]:
     """Return the foreign Java properties of a process by name: `-Dzookeeper.NAME=…` and `-Djute.maxbuffer=…`."""
     properties = re.findall(r"(?:^|\s)-D(?:zookeeper\.|(?=jute\.))([^\s=]+)(?:=(\S*))?", command)
-    return {name: value for name, value in properties if not _matches(name, (*_HARMLESS_PROPERTIES, *allowed))}
+    return {name: value for name, value in properties if not _matches_any(name, (*_HARMLESS_PROPERTIES, *allowed))}
 
 
-def _matches(name: str, patterns: Iterable[str]) -> bool:
+def _matches_any(name: str, patterns: Iterable[str]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)

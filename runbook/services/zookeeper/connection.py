@@ -21,7 +21,7 @@ from runbook.site import HostParameters, Role, Site
 def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
     """Return the steps that write the file on these hosts, or a step that fails if the cluster uses another znode."""
     site, urls = hosts.site, hosts.examine(lambda host: text_of(host, ZK_FILE) or "")
-    if not any(_may_be_other(urls[host.name], site.mesos_zk, host) for host in hosts):
+    if not any(_may_name_other_znode(urls[host.name], site.mesos_zk, host) for host in hosts):
         return connection_file(site)
     sources: dict[Role, FlagSource] = {
         "mesos_master": flag_source(MASTER, site),
@@ -42,8 +42,8 @@ def readers(site: Site, host: HostParameters) -> Iterator[Step]:
         yield marathon.service(site.on(host), host)
 
 
-def _may_be_other(url: str | Unknown, desired: str, host: HostParameters) -> bool:
-    """Return whether a host that answers may have another znode in its file."""
+def _may_name_other_znode(url: str | Unknown, desired: str, host: HostParameters) -> bool:
+    """Return whether a host's /etc/mesos/zk (`url`) names another znode than `desired`, or is unreadable."""
     if isinstance(url, Unknown):
         return isinstance(url.error, FactUnknown)
     return is_other(url.strip(), desired, host)

@@ -54,6 +54,7 @@ class MemberService(CommandService):
         return super(MemberService, step).compare_on(host, pending)
 
     def _was_reconfigured(self, host: HostFacts) -> bool:
+        """Return whether zoo.cfg and its dynamic file were written together, as ZooKeeper's `reconfig` does."""
         dynamic = ConfigFiles(host, self.zoo_cfg, self.pid_file).dynamic_path
         if dynamic is None:
             return False
@@ -61,6 +62,7 @@ class MemberService(CommandService):
         return len(times) == 2 and abs(times[0] - times[1]) < WRITTEN_TOGETHER
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan as for any service; also plan a restart if the process reports other settings than its files."""
         change = super().plan_on(host, pending)
         running = self.running_settings
         if change is not None or running is None or not running.differences:
@@ -140,6 +142,10 @@ class ManagedMember(MemberService):
         return HostMember(self.site, host).process
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return how the daemon differs from the desired state, including what started it.
+
+        Raises StepFailed if the pid file does not name the running member, or if ZooKeeper runs in a container.
+        """
         member = HostMember(self.site, host)
         if member.process is None and member.candidates:
             pid = member.candidates[-1].pid
@@ -150,8 +156,10 @@ class ManagedMember(MemberService):
             )
         if member.site.zookeeper != self.site.zookeeper:
             raise StepFailed("the step ignores the overrides of this host", "build it from `site.on(host)`")
-        if member.process is None and (found := daemon_containers(self.site, member.host, ["zookeeper"])):
-            raise StepFailed(f"{found['zookeeper']}: the runbook neither stops it nor starts a second one", BY_HAND)
+        if member.process is None and (containers := daemon_containers(self.site, member.host, ["zookeeper"])):
+            raise StepFailed(
+                f"{containers['zookeeper']}: the runbook neither stops it nor starts a second one", BY_HAND
+            )
         differences = dict(super().compare_on(host, pending))
         if self.running and member.process and self._needs_own_unit(member, pending):
             differences["started by"] = (member.unit or "zkServer.sh", UNIT)
@@ -161,11 +169,15 @@ class ManagedMember(MemberService):
         return self.site.zookeeper.start_at_boot and (UNIT_FILE in pending or member.has_own_unit)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the start, restart or stop, with the gates for the settings and files that it activates.
+
+        Raises StepFailed if the member could not start, or would lose data or settings.
+        """
         change = super().plan_on(host, pending)
         if change is None or not starts(change):
             return change
         files = MemberFiles.read(self.site, host)
-        if obstacle := files.obstacle() or self._obstacle_of_unit(files.member, pending):
+        if obstacle := files.obstacle() or self._find_unit_obstacle(files.member, pending):
             raise StepFailed(*obstacle)
         if files.user != "root":
             change = replace(change, summary=f"{change.summary} (as user {files.user})")
@@ -176,9 +188,11 @@ class ManagedMember(MemberService):
         reported = self.running_settings.differences if self.running_settings else {}
         refuse_moved_data(files.member, self.zoo_cfg, reported)
         change = add_cost_gates(change, settings_to_activate(files.member))
-        return self._compared(files, pending).guarded(change, [str(file) for file in changed if file.waits])
+        return self._compare_with_next_start(files, pending).guarded(
+            change, [str(file) for file in changed if file.waits]
+        )
 
-    def _compared(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
+    def _compare_with_next_start(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
         """Compare the process with its next start. Raises StepFailed if that would lose a setting."""
         unit = UNIT if self._needs_own_unit(files.member, pending) else files.member.unit
         edited = any(file.waits for file in files.changes(()))
@@ -192,7 +206,7 @@ class ManagedMember(MemberService):
             )
         return comparison
 
-    def _obstacle_of_unit(self, member: HostMember, pending: frozenset[str]) -> tuple[str, str] | None:
+    def _find_unit_obstacle(self, member: HostMember, pending: frozenset[str]) -> tuple[str, str] | None:
         """Return message and hint if a unit could not start the member as the parameters describe it."""
         if self._needs_own_unit(member, pending):
             conf = self.site.zookeeper.conf_dir
@@ -214,7 +228,7 @@ class ManagedMember(MemberService):
         return (*watched, *read_paths(self.site)) if watched else ()
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
-        """Raises StepFailed if the former zoo.cfg has someone's edit that would hide the member's data."""
+        """Plan the rollback. Raises StepFailed if a foreign edit of the former zoo.cfg would hide the data."""
         rollback = super().plan_rollback(host, former)
         refuse_moved_data(HostMember(self.site, host), self.zoo_cfg, reported={})
         return rollback
@@ -227,6 +241,7 @@ class ManagedMember(MemberService):
         return "user=$(member_user)\n"
 
     def _prepare(self, change: Change) -> str:
+        """Return the sh text that runs first: choose the unit, save or load the variables, create directories."""
         zookeeper = self.site.zookeeper
         text = _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
         kept = quote(state_path("zookeeper-variables"))
@@ -245,6 +260,7 @@ class ManagedMember(MemberService):
         return text
 
     def _command(self, action: str) -> str:
+        """Return the sh command that starts or stops the member: by its unit if any, else by zkServer.sh."""
         if action == "start":
             unit, by_unit = "$unit", "restart_unit"
             by_script = f'inheriting "$user" env LC_ALL={quote(self.locale)} {shlex.join(self.start)}'

@@ -20,7 +20,7 @@ _LOSS = "empty members can form a quorum that has lost all znodes"
 def keeps_data(ensemble: Ensemble, host: str) -> CheckOutcome:
     """Check that the start of the member on `host` cannot lead to a quorum without the data of another one."""
     outcome = waits_for_none(ensemble, host)
-    others = _with_more_data(ensemble, host)
+    others = _list_members_with_more_data(ensemble, host)
     if not outcome.holds or not others:
         return outcome
     empty = [voter for voter in ensemble.voters if voter not in others and (voter.host == host or _may_vote(voter))]
@@ -36,10 +36,10 @@ def keeps_data(ensemble: Ensemble, host: str) -> CheckOutcome:
 
 
 def waits_for_none(ensemble: Ensemble, host: str, starting: Collection[str] = ()) -> CheckOutcome:
-    """Check that no stopped voter has data that `host` lacks. `starting`: those that a plan starts before it."""
+    """Check that no stopped voter has data that `host` lacks, except those that a plan is `starting` earlier."""
     stopped = [
         other.host
-        for other in _with_more_data(ensemble, host)
+        for other in _list_members_with_more_data(ensemble, host)
         if other.data is not None and other.votes and not other.runs and other.host not in starting
     ]
     if not stopped:
@@ -50,7 +50,7 @@ def waits_for_none(ensemble: Ensemble, host: str, starting: Collection[str] = ()
     return CheckOutcome(False, text, hint=hint, final=True)
 
 
-def _with_more_data(ensemble: Ensemble, host: str) -> list[EnsembleMember]:
+def _list_members_with_more_data(ensemble: Ensemble, host: str) -> list[EnsembleMember]:
     """Return the members that have, or may have, data that an election with `host` could pass over."""
     member = ensemble[host]
     own = member.data or MemberData.NONE

@@ -1,4 +1,5 @@
-"""What a member reads and writes besides zoo.cfg and myid. These files belong to administrators, and are only compared.
+"""The files that a member reads and writes besides zoo.cfg and myid. They belong to administrators, and are only
+compared.
 
 It reads zkServer.sh and zkEnv.sh, which read zookeeper-env.sh and java.env; the settings of its log; and JAAS files. No
 parameter describes their content, so they are compared with their state at the last start by the runbook. Without such
@@ -36,7 +37,7 @@ _SETTINGS = ("zookeeper-env.sh", "java.env", "log4j.properties", "logback.xml")
 _SCRIPTS = ("bin/zkEnv.sh", "bin/zkServer.sh")
 _JAAS, _DROP_INS = "*jaas*.conf", f"{UNIT_FILE}.d"
 _OPTIONS = "-X[A-Za-z0-9:+=._-]+|ZK_SERVER_HEAP=[0-9]+|rootLogger=[A-Z]+"
-"""Only options of the virtual machine and the level of the log are noted and shown: other values may be passwords."""
+"""Only options of the virtual machine and the level of the log are saved and shown: other values may be passwords."""
 _FIND_OPTIONS = pipeline("sed 's/#.*//' \"$_file\"", f"grep -aoE -e '{_OPTIONS}' || [ $? = 1 ]", r"tr '\n' ,")
 
 # An incomplete file would show changes that did not happen.
@@ -53,13 +54,13 @@ mkdir -p {state} && (umask 077; note_files > {file}.new) && mv -f {file}.new {fi
 
 
 def started_with() -> str:
-    """Return the path of the file in which a start by the runbook notes the files that the member read."""
+    """Return the path of the host's file that lists the files of the member at its last start by the runbook."""
     return state_path("zookeeper-started-with")
 
 
 def note_files(site: Site) -> str:
-    """Return the sh text that writes `started_with` after a start. It needs `process.functions`."""
-    paths = shlex.join([*_settings(site), *_scripts(site)])
+    """Return the sh text that writes the file `started_with()` after a start. It needs `process.functions`."""
+    paths = shlex.join([*_list_settings_files(site), *_list_scripts(site)])
     return _NOTE.format(
         paths=paths, jaas=_JAAS, drop_ins=_DROP_INS, options=_FIND_OPTIONS, state=state_path(), file=started_with()
     )
@@ -67,14 +68,14 @@ def note_files(site: Site) -> str:
 
 def read_paths(site: Site) -> list[str]:
     """Return the files, and directories of files, that a member reads when it starts."""
-    return [site.zookeeper.conf_dir, *_scripts(site), _DROP_INS]
+    return [site.zookeeper.conf_dir, *_list_scripts(site), _DROP_INS]
 
 
-def _settings(site: Site) -> list[str]:
+def _list_settings_files(site: Site) -> list[str]:
     return [f"{site.zookeeper.conf_dir}/{name}" for name in _SETTINGS]
 
 
-def _scripts(site: Site) -> list[str]:
+def _list_scripts(site: Site) -> list[str]:
     return [f"{site.zookeeper.home}/{name}" for name in _SCRIPTS]
 
 
@@ -88,12 +89,12 @@ class ReadFile:
 
     @classmethod
     def of(cls, file: HostFile) -> ReadFile:
-        """Describe a file as `note_files` does."""
+        """Return the checksum, time and JVM options of a file, as the script of `note_files` records them."""
         return cls(sha256(file.data), file.modified, tuple(re.findall(_OPTIONS, re.sub("#.*", "", file.text))))
 
     @classmethod
     def noted(cls, text: str) -> dict[str, ReadFile]:
-        """Return the files in the text of `started_with`, by path."""
+        """Parse the content of the file `started_with()`; return the listed files by path."""
         rows = re.findall(r"(?m)^started_with=(\S+) ([0-9.]+) (\S+) (.*)$", text)
         return {
             path: cls(digest, float(modified), tuple(filter(None, options.split(","))))
@@ -121,9 +122,9 @@ class MemberFiles:
 
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> MemberFiles:
-        """Begin to read the files on a host."""
+        """Fetch the member's settings files and scripts from a host, and return a reader of them."""
         site = site.on(host.name)
-        paths = (started_with(), *_settings(site), *_scripts(site))
+        paths = (started_with(), *_list_settings_files(site), *_list_scripts(site))
         listings = map(DirectoryEntries, (site.zookeeper.conf_dir, _DROP_INS))
         host.load([*HostMember.needed_facts(site), *map(FileText, paths), *listings])
         return cls(HostMember(site, host))
@@ -137,14 +138,15 @@ class MemberFiles:
         """Return the changes of files whose names are not `allowed`, in which `*` and `?` are wildcards."""
         return [
             change
-            for change in self._changes()
+            for change in self._find_changes()
             if not any(fnmatchcase(posixpath.basename(change.path), pattern) for pattern in allowed)
         ]
 
-    def _changes(self) -> Iterator[FileChange]:
+    def _find_changes(self) -> Iterator[FileChange]:
+        """Yield the files added, changed or removed since the runbook's last start, or else since the process began."""
         site, host, process = self.member.site, self.member.host, self.member.process
         further = [*entries(host, site.zookeeper.conf_dir, _JAAS), *entries(host, _DROP_INS, "*.conf")]
-        paths = [*_settings(site), *_scripts(site), *(file.path for file in further)]
+        paths = [*_list_settings_files(site), *_list_scripts(site), *(file.path for file in further)]
         current = {file.path: ReadFile.of(file) for file in host.existing(map(FileText, paths)) if file.kind == "file"}
         earlier = ReadFile.noted(text_of(host, started_with()) or "")
         started = started_at(host, process) if process else None
@@ -152,11 +154,13 @@ class MemberFiles:
             waits = started is not None and file.modified > started
             if not earlier:
                 if waits:
-                    yield FileChange(path, f"was changed{_difference((), file.options)}", waits)
+                    yield FileChange(path, f"was changed{_describe_option_changes((), file.options)}", waits)
             elif path not in earlier:
-                yield FileChange(path, f"was added{_difference((), file.options)}", waits)
+                yield FileChange(path, f"was added{_describe_option_changes((), file.options)}", waits)
             elif earlier[path].sha256 != file.sha256:
-                yield FileChange(path, f"was changed{_difference(earlier[path].options, file.options)}", waits)
+                yield FileChange(
+                    path, f"was changed{_describe_option_changes(earlier[path].options, file.options)}", waits
+                )
         for path in sorted(earlier.keys() - current.keys()):
             yield FileChange(path, "was removed", started is not None)
 
@@ -167,7 +171,7 @@ class MemberFiles:
         if self.member.host.value(UserName(self.user)) is None:
             hint = f"create it (useradd --system {self.user}), or set zookeeper.user to an existing user"
             return f"the user {self.user}, as which ZooKeeper must run, does not exist", hint
-        if not (denied := self._denied()):
+        if not (denied := self._list_denied_paths()):
             return None
         # Other programs may share the remaining directories, so only version-2 is changed with all its files.
         data = dict.fromkeys("".join(path.partition("/version-2")[:2]) for path in denied if "/version-2" in path)
@@ -176,7 +180,7 @@ class MemberFiles:
         commands += [shlex.join(["chown", self.user, *others])] if others else []
         return f"the user {self.user} has no access to {first(denied, 5)}", " && ".join(commands)
 
-    def _denied(self) -> list[str]:
+    def _list_denied_paths(self) -> list[str]:
         """Return the existing paths that the user must write or read, and may not."""
         member = self.member
         site, host, logs = member.site, member.host, member.site.zookeeper.log_dir
@@ -209,13 +213,14 @@ class MemberFiles:
             yield Finding(host, "foreign change of a file", f"{change} after {when}", hint)
         if obstacle := self.obstacle():
             yield Finding(host, "ZooKeeper cannot start as its user", *obstacle)
-        yield from self._permissions(host)
+        yield from self._find_unsafe_permissions(host)
 
-    def _permissions(self, name: str) -> Iterator[Finding]:
+    def _find_unsafe_permissions(self, name: str) -> Iterator[Finding]:
+        """Yield a finding for each of the member's paths that is world-writable or has a foreign owner."""
         site, host = self.member.site, self.member.host
         data, txns = self._stores
         places = [f"{data}/version-2", txns, f"{txns}/version-2", site.zookeeper.log_dir, site.zookeeper.pid_dir]
-        statuses = [PathStatus(path) for path in dict.fromkeys([*_settings(site), *places])]
+        statuses = [PathStatus(path) for path in dict.fromkeys([*_list_settings_files(site), *places])]
         home = PathStatus(site.zookeeper.home)
         host.load([*statuses, home])
         owners = {"root", "zookeeper", self.user, *(file.owner for file in host.existing([home]))}
@@ -231,7 +236,7 @@ class MemberFiles:
                 yield Finding(name, "a file has a foreign owner", evidence, shlex.join(["chown", self.user, path]))
 
 
-def _difference(earlier: Collection[str], current: Collection[str]) -> str:
+def _describe_option_changes(earlier: Collection[str], current: Collection[str]) -> str:
     """Return the options that differ, in parentheses; nothing if there are none."""
     removed = " ".join(option for option in earlier if option not in current)
     added = " ".join(option for option in current if option not in earlier)

@@ -1,4 +1,4 @@
-"""The settings and files of the members that neither a parameter nor ZooKeeper's defaults explain."""
+"""Find the members' settings and files that match neither a parameter nor ZooKeeper's defaults."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from runbook.site import Site
 
 @dataclass(frozen=True)
 class RevertibleZooCfg(Revertible):
-    """The keys of zoo.cfg, as `reverting.py` needs them."""
+    """The keys of zoo.cfg, for restoring the former value of one that was deleted from the parameters."""
 
     def declared(self) -> Mapping[str, Any]:
         return self.site.declared(self.host, "zookeeper")
@@ -45,18 +45,19 @@ def foreign_findings(site: Site, members: Hosts) -> list[Finding]:
     findings: list[Finding] = []
     for host, member in running_members(site, members).items():
         allowed = (*site.zookeeper.allowed_settings, *site.declared(hosts[host], "zookeeper"))
-        findings += _of_settings(site, host, member, allowed)
-    for host, answer in members.examine(partial(_of_files, site)).items():
+        findings += _find_foreign_settings(site, host, member, allowed)
+    for host, answer in members.examine(partial(_find_foreign_files, site)).items():
         if not isinstance(answer, Unknown):
             findings += answer
-        elif isinstance(answer.error, FactUnknown) and _unread(host, str(answer)) not in findings:
-            findings.append(_unread(host, str(answer)))
+        elif isinstance(answer.error, FactUnknown) and _build_unreadable_finding(host, str(answer)) not in findings:
+            findings.append(_build_unreadable_finding(host, str(answer)))
     return findings
 
 
-def _of_settings(site: Site, host: str, member: RunningMember, allowed: Sequence[str]) -> Iterator[Finding]:
+def _find_foreign_settings(site: Site, host: str, member: RunningMember, allowed: Sequence[str]) -> Iterator[Finding]:
+    """Yield a finding for each zoo.cfg key and Java property of a member that is not `allowed`."""
     if member.problem:
-        yield _unread(host, member.problem)
+        yield _build_unreadable_finding(host, member.problem)
     for key, value in foreign_settings(member.config, allowed, server_lines(site)).items():
         hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it: zookeeper.settings: {{{key}: null}}"
         evidence = f"{zoo_cfg_path(site.on(host))}: {mask(f'{key}={value}')}"
@@ -71,9 +72,9 @@ def _of_settings(site: Site, host: str, member: RunningMember, allowed: Sequence
         yield Finding(host, "foreign Java property", evidence, hint)
 
 
-def _of_files(site: Site, host: HostFacts) -> list[Finding]:
+def _find_foreign_files(site: Site, host: HostFacts) -> list[Finding]:
     return list(MemberFiles.read(site, host).findings(host.name, site.zookeeper.allowed_settings))
 
 
-def _unread(host: str, problem: str) -> Finding:
+def _build_unreadable_finding(host: str, problem: str) -> Finding:
     return Finding(host, "could not determine the foreign settings", problem, "repair that on the host")

@@ -39,10 +39,11 @@ class MemberGuard:
     former: HostParameters | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the preconditions for making `change` to the member on `host`."""
         starts = "start" in change.actions
         spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host, starts=starts))
         # The wait for deployments comes first, so that it does not outdate what the others have read.
-        idle = [replace(claim, probe=self._no_deployment) for claim in before_interruption(self.site, change)]
+        idle = [replace(claim, probe=self._check_no_deployment) for claim in before_interruption(self.site, change)]
         if change.is_rollback:  # it keeps the id and the members
             return (replace(spared, probe=lambda: self._can_roll_back(host)),)
         if not starts:
@@ -51,17 +52,23 @@ class MemberGuard:
         return *idle, member, spared
 
     def _can_roll_back(self, host: str) -> CheckOutcome:
-        """A member that has failed may hang. Whether it votes does not matter if the others are a quorum without it."""
-        if ensemble_of(self.site, self._running()).does_without(host):
+        """Check that the member on `host` may be restarted for a rollback.
+
+        A failed member may hang. Whether it votes does not matter if the others are a quorum without it.
+        """
+        if ensemble_of(self.site, self._read_running_members()).does_without(host):
             return CheckOutcome(True, f"no other member needs {host} for its quorum")
         return self.can_spare(host, starts=True)
 
-    def _no_deployment(self) -> CheckOutcome:
-        """Without a quorum, Marathon may not answer at all. That must not prevent the repair of the ensemble."""
+    def _check_no_deployment(self) -> CheckOutcome:
+        """Check that Marathon runs no deployment. Pass if that is unknown because no member serves.
+
+        Without a quorum, Marathon may not answer at all. That must not prevent the repair of the ensemble.
+        """
         outcome = none_runs(self.site)
         if outcome.evaluated:
             return outcome
-        ensemble = ensemble_of(self.site, self._running())
+        ensemble = ensemble_of(self.site, self._read_running_members())
         if ensemble.leaders or ensemble.followers or ensemble.unknown:
             return outcome
         return CheckOutcome(True, "no member of ZooKeeper serves, so Marathon cannot deploy")
@@ -72,7 +79,7 @@ class MemberGuard:
         `pending` holds the files that are written before the start.
         """
         site = self.site.on(host)
-        running = self._running()
+        running = self._read_running_members()
         member = self._members.get(host)
         if member is None:
             return CheckOutcome(False, f"{host} does not have the role zookeeper", final=True)
@@ -84,7 +91,7 @@ class MemberGuard:
             return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host").blaming(host)
         if len(self._members) == 1 and shown.config.values and not shown.config.servers and self._ran_alone(member):
             return CheckOutcome(True, "it runs alone, as it was found")
-        if missing := self._missing_files(member, shown, pending):
+        if missing := self._describe_missing_files(member, shown, pending):
             hint = f"{FILES_FIRST} {' and section '.join(missing)}"
             return CheckOutcome(False, "; ".join(missing.values()), hint=hint, final=True)
         try:
@@ -94,7 +101,9 @@ class MemberGuard:
             return CheckOutcome(False, error.message, hint=error.hint, final=True)
         return CheckOutcome(True, f"it is server.{member.myid}, and its list cannot split the ensemble")
 
-    def _missing_files(self, member: HostParameters, shown: RunningMember, pending: frozenset[str]) -> dict[str, str]:
+    def _describe_missing_files(
+        self, member: HostParameters, shown: RunningMember, pending: frozenset[str]
+    ) -> dict[str, str]:
         """Describe what myid and zoo.cfg will lack at the start, by the section that writes the file."""
         site = self.site.on(member.name)
         missing = {}
@@ -112,11 +121,11 @@ class MemberGuard:
         return f"zoo.cfg: server.{member.myid}" in found_on(self.site, member.name)
 
     def can_spare(self, host: str, *, starts: bool = False) -> CheckOutcome:
-        """Check that the others keep their quorum and their data, by what the members and their hosts report.
+        """Check that the other members keep their quorum and their data while `host` is stopped or started.
 
         `starts`: the member will run afterwards, so its vote must not pass over the data of another one.
         """
-        ensemble = ensemble_of(self.site, self._running())
+        ensemble = ensemble_of(self.site, self._read_running_members())
         if host not in self._members:
             return ensemble.can_spare_former(host)
         spared = ensemble.can_spare(host)
@@ -128,7 +137,7 @@ class MemberGuard:
     def _members(self) -> Mapping[str, HostParameters]:
         return {host.name: host for host in self.site.having("zookeeper")}
 
-    def _running(self) -> dict[str, RunningMember]:
+    def _read_running_members(self) -> dict[str, RunningMember]:
         with connected(self.site, self.hosts) as hosts:
             running = running_members(self.site, hosts)
         return {host: member.as_reported(self.site, self._members[host]) for host, member in running.items()}

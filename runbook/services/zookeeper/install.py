@@ -106,11 +106,12 @@ class Installation(FactStep):
         return (self._marker,)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan to upload and unpack the archive; None if it is installed. Raises StepFailed if that is unsafe."""
         upload = self._upload
         installed = (text_of(host, self._marker.path) or "").strip()
         if installed == upload.sha256:
             return None
-        if refusal := self._refusal(host, installed):
+        if refusal := self._find_install_obstacle(host, installed):
             raise StepFailed(*refusal)
         if version := zookeeper_archive.version(upload.local):
             require_hop(Component.ZOOKEEPER, "", version)
@@ -120,17 +121,25 @@ class Installation(FactStep):
         return Change(summary, diff, observed=version, uploads=uploads)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
-        return [Precondition("the archive has the version of the ensemble", partial(self._fits, change.observed))]
+        return [
+            Precondition(
+                "the archive has the version of the ensemble", partial(self._check_same_minor_version, change.observed)
+            )
+        ]
 
-    def _fits(self, version: str) -> CheckOutcome:
-        """A new or rebuilt member copies the data of the others, so another minor version would be an upgrade."""
+    def _check_same_minor_version(self, version: str) -> CheckOutcome:
+        """Check that every serving member has the minor version of the archive (`version`).
+
+        A new or rebuilt member copies the data of the others, so another minor version would be an upgrade.
+        """
         for member in Ensemble.ask(self.site).members:
             if member.stats and line(member.stats.version) != line(version):
                 text = f"{member.host} serves with ZooKeeper {member.stats.version}, and the archive has {version}"
                 return CheckOutcome(False, text, hint="name an archive of the same minor version", final=True)
         return CheckOutcome(True, f"no member serves with another minor version than {version}")
 
-    def _refusal(self, host: HostFacts, installed: str) -> tuple[str, str] | None:
+    def _find_install_obstacle(self, host: HostFacts, installed: str) -> tuple[str, str] | None:
+        """Return message and hint if ZooKeeper must not be installed. `installed`: the SHA-256 in the marker."""
         member, zookeeper = HostMember(self.site, host), self.site.zookeeper
         keep = f"to use the existing installation, remove {zookeeper.artifact} from artifacts"
         if installed:

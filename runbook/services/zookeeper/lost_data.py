@@ -27,7 +27,10 @@ class DataFileNames:
 
     @classmethod
     def read(cls, member: HostMember, process: ProcessDetails, config: ZooCfg) -> Self | None:
-        """List the directories of the zoo.cfg in force; None if that tells nothing. Raises FactUnknown."""
+        """List the data directories that `config` names. Raises FactUnknown.
+
+        Return None if it has no dataDir, or if the process is too young to have written its files.
+        """
         clock = member.host.need(Clock())
         if "dataDir" not in config.values or clock.now - clock.time_of(process.started) < STARTING:
             return None
@@ -36,7 +39,7 @@ class DataFileNames:
         return cls(frozenset(file.name for store in stores for file in entries(member.host, store)))
 
     def are_lost(self, answer: EnsembleMember) -> bool:
-        """Return whether files are missing that a member with this answer must have written."""
+        """Return whether files are missing that the member must have written, given its mode and data (`answer`)."""
         kinds = {name.partition(".")[0] for name in self.names}
         if answer.stats is None or "snapshot" in kinds:
             return False

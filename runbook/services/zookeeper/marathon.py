@@ -62,7 +62,7 @@ def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: boo
 
 
 def foresee_canary(site: Site, mode: Mode) -> None:
-    """In plan mode, list the app `CANARY`, even if Marathon does not work now: it may by the time of the apply."""
+    """In plan mode, list the app `CANARY` as a test, even if Marathon is down: it may work by the apply."""
     if site.having("marathon"):
         _CANARY_TEST.foresee(mode)
 
@@ -104,6 +104,8 @@ class Abdication(api.ApiStep[Marathon, str]):
         client.abdicate()
 
     def verify(self, client: Marathon, change: Change | None, applied: None) -> None:
+        """Wait until another instance leads, or the only one leads again. Raises CheckFailed."""
+
         def elected() -> CheckOutcome:
             leader = client.leader()
             hint = "restart marathon there (systemctl restart marathon)"
@@ -141,7 +143,7 @@ class MarathonProbe:
     has_written: bool = field(default=False, init=False)
 
     def check(self) -> CheckOutcome:
-        """Check that Marathon works now. Raises ServiceError."""
+        """Check that Marathon works now. With `deploy` or `launch`, this writes `CANARY`. Raises ServiceError."""
         if not self.site.having("marathon"):
             return CheckOutcome.not_applicable("no host has the role marathon")
         with Marathon.of(self.site) as marathon:
@@ -176,6 +178,7 @@ class MarathonProbe:
                 emit_note(Note.warning(f"delete the temporary app {CANARY} if it still exists: {error.message}"))
 
     def _check_offers(self, marathon: Marathon, text: str, hint: str) -> CheckOutcome:
+        """Check that `CANARY` gets a task. The first call that finds room scales the app to one instance."""
         if self._canary is None:
             app = self._define_canary(instances=1)
             if not slaves_of(self.site).place(app).hosts(True):
@@ -187,7 +190,10 @@ class MarathonProbe:
         return CheckOutcome(False, f"{text}; the temporary app {CANARY} receives no offer", hint=hint)
 
     def _check_deployment(self, marathon: Marathon, text: str, hint: str) -> CheckOutcome:
-        """Check that a deployment ends. It starts no task, so it needs neither room nor an offer."""
+        """Check that a deployment ends. The first call creates `CANARY` without tasks, or deletes a leftover one.
+
+        It starts no task, so it needs neither room nor an offer.
+        """
         if self._deployment is None:
             is_left_over = marathon.find(CANARY) is not None
             self.has_written = True  # a request without an answer may have arrived

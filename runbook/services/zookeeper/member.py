@@ -1,4 +1,4 @@
-"""The one reader of a member on its host: its process, user, zoo.cfg, directories and id, and what starts it.
+"""Read a member on its host: its process, user, zoo.cfg, directories and id, and what starts it.
 
 Everything is fetched when it is first used, and raises FactUnknown if the host does not show it. So a member that
 cannot be read never counts as stopped. The sh functions of process.py find the same process, user and unit.
@@ -53,7 +53,7 @@ def config_of(host: HostFacts, process: ProcessDetails) -> str | None:
     is_path = "\n" not in path and all(len(name.encode()) <= _LONGEST_NAME for name in path.split("/"))
     if not is_path or PROCESS in path:  # a command that only mentions ZooKeeper
         return None
-    path = _seen_from(process, path)
+    path = _make_absolute(process, path)
     host.load([PathStatus(path), RealPath(path)])
     file = host.value(PathStatus(path))
     if file is None or file.kind != "file":
@@ -75,8 +75,8 @@ def unit_of(host: HostFacts, process: ProcessDetails) -> str:
     return ""
 
 
-def _seen_from(process: ProcessDetails, path: str) -> str:
-    """Return a path that starts in the working directory of a process, unless it is absolute."""
+def _make_absolute(process: ProcessDetails, path: str) -> str:
+    """Return `path` as an absolute path, taking a relative one from the working directory of `process`."""
     if not path.startswith("/") and not process.directory:
         raise FactUnknown(Process.program, f"/proc/{process.pid}/cwd is not readable")
     return posixpath.join(process.directory, path)
@@ -129,7 +129,7 @@ _CRONTAB, _CRONTABS = FileText("/etc/crontab"), (FileTree("/etc/cron.d"), FileTr
 def boot_starters(host: HostFacts) -> Iterator[str]:
     """Yield the files that start ZooKeeper at boot: enabled units and init scripts, rc.local, and crontabs."""
     host.load([_UNITS, _INIT_SCRIPTS, _RC_LOCAL, _CRONTAB, *_CRONTABS])
-    yield from _enabled_units(host)
+    yield from _find_enabled_units(host)
     yield from (file.path for file in entries(host, _INIT_SCRIPTS.path, "S*zookeeper*") if _is_executable(file))
     for file in host.existing([_RC_LOCAL]):
         if _is_executable(file) and _has_line(file, START_COMMAND):
@@ -140,7 +140,7 @@ def boot_starters(host: HostFacts) -> Iterator[str]:
             yield file.path
 
 
-def _enabled_units(host: HostFacts) -> Iterator[str]:
+def _find_enabled_units(host: HostFacts) -> Iterator[str]:
     for unit in host.value(_UNITS) or ():
         if unit.kind != "file" or not fnmatchcase(unit.path, f"{_UNITS.path}/*.wants/*.service"):
             continue
@@ -174,14 +174,14 @@ class ConfigFiles:
 
     @cached_property
     def named_process(self) -> ProcessDetails | None:
-        """The process that the pid file names alone, whatever program that is."""
+        """The process whose id is the whole content of the pid file, even if it is not ZooKeeper."""
         pid = (self.pid_text or "").rstrip("\n")
         return self.host.value(Process(int(pid))) if re.fullmatch("[0-9]+", pid) else None
 
     @cached_property
     def static(self) -> ZooCfg | None:
         """zoo.cfg alone; None if it is missing."""
-        return self._parsed(self.path)
+        return self._read_config(self.path)
 
     @cached_property
     def dynamic_path(self) -> str | None:
@@ -191,7 +191,7 @@ class ConfigFiles:
     @cached_property
     def dynamic(self) -> ZooCfg | None:
         """The dynamic file; None if there is none, or if it is missing."""
-        return self._parsed(self.dynamic_path) if self.dynamic_path else None
+        return self._read_config(self.dynamic_path) if self.dynamic_path else None
 
     def joined(self, desired: Iterable[str] = ()) -> ZooCfg:
         """Return zoo.cfg with its dynamic file; empty if it is missing.
@@ -215,7 +215,7 @@ class ConfigFiles:
         if path.startswith("/"):
             return path
         if self.named_process is not None:
-            return _seen_from(self.named_process, path)
+            return _make_absolute(self.named_process, path)
         return posixpath.join(self.host.need(RealPath("/proc/self/cwd")), path)
 
     def resolved(self, *directories: str) -> list[str]:
@@ -224,7 +224,7 @@ class ConfigFiles:
         self.host.load([*map(PathStatus, paths), *map(RealPath, paths)])
         return [self.host.need(RealPath(path)) if is_directory(self.host, path) else "" for path in paths]
 
-    def _parsed(self, path: str) -> ZooCfg | None:
+    def _read_config(self, path: str) -> ZooCfg | None:
         file = self.host.value(FileText(path))
         if file is None or file.kind == "link":
             return None
@@ -246,17 +246,17 @@ class HostMember:
 
     @staticmethod
     def needed_facts(site: Site) -> Sequence[AnyFact]:
-        """Return the facts with which the reading begins."""
+        """Return the facts to fetch first: the pid file, zoo.cfg and myid."""
         return [FileText(path) for path in (pid_file(site), zoo_cfg_path(site), myid_path(site))]
 
     @cached_property
     def files(self) -> ConfigFiles:
-        """Its zoo.cfg and its pid file."""
+        """The member's zoo.cfg and pid file."""
         return ConfigFiles(self.host, zoo_cfg_path(self.site), pid_file(self.site))
 
     @cached_property
     def config(self) -> ZooCfg:
-        """Its zoo.cfg with all members, and with the addresses of their names; empty if it is missing."""
+        """The member's zoo.cfg with its dynamic file and the addresses of its host names; empty if it is missing."""
         return self.files.joined(server_lines(self.site).values())
 
     @property
@@ -314,5 +314,5 @@ class HostMember:
 
     @property
     def user(self) -> str:
-        """The user as which it must start: `zookeeper.user`, or else `last_user`."""
+        """The user as which the member must start: `zookeeper.user`, or else `last_user`."""
         return self.site.zookeeper.user or self.last_user

@@ -1,4 +1,4 @@
-"""What `status` and the rules ask ZooKeeper, once for each reading."""
+"""The queries that `status` and the rules send to ZooKeeper. Each is sent once per reading of the cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from runbook.services.zookeeper.client import four_letter_word, parse_mntr
 
 @question
 def ensemble(cluster: ClusterReading) -> Ensemble:
-    """Return what each member reports. Raises nothing."""
+    """Query all members, record for each whether it was reached, and return the answers. Raises nothing."""
     asked = Ensemble.ask(cluster.site)
     for member in asked.members:
         is_hidden = member in asked.unknown and not member.silent

@@ -1,4 +1,4 @@
-"""What the rules read of a member, besides `HostMember`: its processes, its data files and its logs."""
+"""A member's processes, data files and logs, which the rules read in addition to `HostMember`."""
 
 from __future__ import annotations
 
@@ -48,18 +48,18 @@ def moved(site: Site, text: str) -> Iterator[tuple[str, str, str]]:
     for name, value in re.findall(r"(?m)^[ \t]*(?:export[ \t]+)?(ZOOPIDFILE|ZOO_LOG_DIR)=(.*)", text):
         variables[name] = re.sub(r"""^(?:"([^"]*)"|'([^']*)'|([^\s#;]*)).*""", r"\1\2\3", value)
     pids, logs = variables.get("ZOOPIDFILE", ""), variables.get("ZOO_LOG_DIR", "")
-    if pids and "$" not in pids and not _same_run_path(pids, expected):
+    if pids and "$" not in pids and not _is_same_path(pids, expected):
         directory, _, name = pids.rpartition("/")
         hint = f"set zookeeper.pid_dir to {directory}"
         if name != expected.rpartition("/")[2]:
             hint = f"set ZOOPIDFILE there to {expected}"
         yield "zkServer.sh writes another pid file", f"{file} has ZOOPIDFILE={pids}, expected {expected}", hint
-    if logs and "$" not in logs and not _same_run_path(logs, log_dir):
+    if logs and "$" not in logs and not _is_same_path(logs, log_dir):
         evidence = f"{file} has ZOO_LOG_DIR={logs}, expected {log_dir}"
         yield "ZooKeeper logs to another directory", evidence, f"set zookeeper.log_dir to {logs}"
 
 
-def _same_run_path(path: str, other: str) -> bool:
+def _is_same_path(path: str, other: str) -> bool:
     """Return whether two paths are the same; /var/run is a link to /run."""
     return len({re.sub(r"^/var/run(?=/|$)", "/run", name.rstrip("/")) for name in (path, other)}) == 1
 
@@ -69,10 +69,10 @@ def _same_run_path(path: str, other: str) -> bool:
 
 def complaints(host: HostFacts, directory: str) -> tuple[str, ...]:
     """Return the warnings and errors of each log in a directory since the last start, masked, without stack frames."""
-    found = []
+    warnings = []
     for log in host.existing(LogEnd(path, _LOG_END) for path in newest_logs(host, directory)):
-        found += warnings_among(since_last_start(log.lines))
-    return tuple(found)
+        warnings += warnings_among(since_last_start(log.lines))
+    return tuple(warnings)
 
 
 def newest_logs(host: HostFacts, directory: str) -> list[str]:
@@ -104,7 +104,7 @@ class DataFile:
     end: bytes
 
     def damage(self) -> str | None:
-        """Return what is wrong with the file, judging by its first and last bytes; None if they are correct."""
+        """Describe the file's damage, judging by its first and last bytes; None if they are correct."""
         if self.size == 0:
             return f"{self.name} is empty"
         if self.name.startswith("log.") and not self.begin.startswith(_LOG):
@@ -199,12 +199,12 @@ class MemberReport:
     @cached_property
     def files(self) -> tuple[DataFile, ...]:
         """The files in version-2 of the data directory, the newest first."""
-        return self._files(self.stores[0])
+        return self._read_data_files(self.stores[0])
 
     @cached_property
     def txn_files(self) -> tuple[DataFile, ...]:
         """The files in version-2 of dataLogDir, if that is another directory."""
-        return self._files(self.stores[1]) if len(self.stores) > 1 else ()
+        return self._read_data_files(self.stores[1]) if len(self.stores) > 1 else ()
 
     @property
     def replayed_logs(self) -> list[str]:
@@ -219,7 +219,8 @@ class MemberReport:
         oldest = max((zxid for zxid in logs if zxid <= snapshot), default=0)
         return [f"{self.stores[-1]}/{logs[zxid]}" for zxid in sorted(logs) if zxid >= oldest]
 
-    def _files(self, store: str) -> tuple[DataFile, ...]:
+    def _read_data_files(self, store: str) -> tuple[DataFile, ...]:
+        """Return the newest logs, snapshots and epoch files in `store`, each with its first and last bytes."""
         newest = newest_first(entries(self.facts, store))[:_NEWEST]
         files = [file for file in newest if re.fullmatch(r"log\..*|snapshot\..*|.*Epoch", file.name)]
         self.facts.load(FileEnds(file.path) for file in files)

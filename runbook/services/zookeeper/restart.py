@@ -1,4 +1,4 @@
-"""What the restart of a member activates, and what it loses: keys of zoo.cfg, options of the JVM, variables, user.
+"""Compare a member with its next start, to find the zoo.cfg keys, JVM options, variables or user that change.
 
 A process that was started from a login has inherited variables that no file of ZooKeeper sets. A start by zkServer.sh
 gets them again. A unit cannot be given them, so such a restart is refused.
@@ -51,15 +51,15 @@ def settings_to_activate(member: HostMember) -> SettingStates:
         "zookeeper",
         member.files.path,
         "zoo.cfg",
-        _further_keys(member.config),
-        parse=lambda backup: _further_keys(ZooCfg.parse(backup.data)),
+        _select_nondefault_keys(member.config),
+        parse=lambda backup: _select_nondefault_keys(ZooCfg.parse(backup.data)),
     )
     own = next((host for host in member.site.hosts if host.name == member.host.name), None)
     declared = member.site.declared(own, "zookeeper") if own else member.site.zookeeper.settings
     return file.edited_since(started_at(member.host, member.process), member.host, declared)
 
 
-def _further_keys(config: ZooCfg) -> dict[str, str]:
+def _select_nondefault_keys(config: ZooCfg) -> dict[str, str]:
     """Return the keys that differ from their defaults. Directories and members have guards of their own."""
     return foreign_settings(config, (*DIRECTORIES, *config.groups), config.servers)
 
@@ -76,13 +76,13 @@ def refuse_moved_data(member: HostMember, zoo_cfg: str, reported: Mapping[str, t
         running, upcoming = reported[key]
         real_running, real_upcoming = member.files.resolved(running, upcoming)
         if not real_upcoming or real_running != real_upcoming:
-            refuse_identity_changes(_move(key, running, upcoming, zoo_cfg))
+            refuse_identity_changes(_describe_directory_change(key, running, upcoming, zoo_cfg))
     logs = member.files.path_of("dataLogDir")
     if logs and not is_directory(member.host, f"{logs}/version-2"):
-        refuse_identity_changes(_move("dataLogDir", "another directory", logs, zoo_cfg))
+        refuse_identity_changes(_describe_directory_change("dataLogDir", "another directory", logs, zoo_cfg))
 
 
-def _move(key: str, old: str, new: str, zoo_cfg: str) -> SettingStates:
+def _describe_directory_change(key: str, old: str, new: str, zoo_cfg: str) -> SettingStates:
     return SettingStates("zookeeper", [key], settings_of({key: old}, "its process"), settings_of({key: new}, zoo_cfg))
 
 
@@ -116,12 +116,12 @@ class MemberRestart:
         missing |= dict.fromkeys(start.lacks_identity(same_starter), False)
         changed = [setting for setting, has_successor in missing.items() if has_successor and edited]
         lost = [setting for setting in missing if setting not in changed]
-        return cls(inherited, tuple(map(_masked, changed)), tuple(map(_masked, lost)))
+        return cls(inherited, tuple(map(_mask_secrets, changed)), tuple(map(_mask_secrets, lost)))
 
     def guarded(self, restart: Change, edited: Sequence[str]) -> Change:
-        """Return a restart with the inherited variables, behind a gate if it activates changes by others.
+        """Return `restart` with the inherited variables, behind a gate if it activates changes by others.
 
-        `edited`: the descriptions of the files that they have changed since the process started.
+        `edited` describes each file that others have changed since the process started.
         """
         if self.inherited:
             note = f" kept from the process: {', '.join(self.inherited)}\n"
@@ -135,8 +135,8 @@ class MemberRestart:
         return "".join(f"export {name}={quote(value)}\n" for name, value in self.inherited.items())
 
 
-def _launch(member: HostMember, process: ProcessDetails) -> Launch:
-    """Return the launch of a process, with the files that zkServer.sh may read. Raises StepFailed if it is unknown."""
+def _read_launch(member: HostMember, process: ProcessDetails) -> Launch:
+    """Return how a process was started, with the files that zkServer.sh may read. Raises StepFailed if unknown."""
     host, zookeeper = member.host, member.site.zookeeper
     paths = [f"{conf}/{name}" for conf in (zookeeper.conf_dir, f"{zookeeper.home}/conf") for name in _ENVIRONMENT_FILES]
     paths += [f"{zookeeper.home}/{name}" for name in _SCRIPTS]
@@ -163,14 +163,14 @@ class _Start:
 
     @classmethod
     def read(cls, member: HostMember, unit: str) -> _Start:
-        """Raises StepFailed if the process is unknown."""
-        launch = _launch(member, member.process) if member.process else None
+        """Read the member's process and, if `unit` is given, its next start. Raises StepFailed if unknown."""
+        launch = _read_launch(member, member.process) if member.process else None
         if launch is None or launch.process is None:
             raise StepFailed("could not read the command line of ZooKeeper", "check the host, then run this again")
         return cls(member, launch, launch.process, launch.next_start if unit else None)
 
     def lacks_identity(self, same_starter: bool) -> list[str]:
-        """Describe the zoo.cfg and the user of the process, if the start would have others."""
+        """Describe the zoo.cfg and the user of the process, each only if the next start would use another."""
         member = self.member
         assert member.process is not None
         expected = zoo_cfg_path(member.site)
@@ -189,7 +189,7 @@ class _Start:
         return lost
 
     def needs(self, edited: bool) -> dict[str, str]:
-        """Return the variables of the process that the files do not provide.
+        """Return the variables of the process that the next start must inherit, because no file sets them.
 
         The scripts prepend to the flags and to the class path, which must not grow with every restart.
         """
@@ -206,7 +206,7 @@ class _Start:
         if self.process.arguments[0] == "java" and "PATH" in environment and self._has_other_java():
             needed["PATH"] = environment["PATH"]
         for name in _FLAGS:
-            words = [word for word in environment.get(name, "").split() if _hidden(word) in wanted]
+            words = [word for word in environment.get(name, "").split() if _hide_secret_value(word) in wanted]
             if words:
                 needed[name] = " ".join(reversed(dict.fromkeys(reversed(words))))  # the last one counts
         return needed
@@ -218,7 +218,10 @@ class _Start:
         return java is None or host.need(RealPath(java)) != host.need(Process(self.process.pid)).program
 
     def lacks(self, inherited: Mapping[str, str]) -> tuple[dict[str, bool], bool]:
-        """Return the missing settings, each with whether it gets another value; and whether the start is known."""
+        """Return the options and variables of the process that a start with `inherited` would lack.
+
+        Each maps to whether it gets another value. The second result is whether the start could be fully predicted.
+        """
         command = self.unit.arguments if self.unit else ()
         shell = Shell(self.launch.files, self.launch.absent)
         shell.export(self.unit.environment if self.unit else inherited, "")
@@ -226,13 +229,13 @@ class _Start:
             words, scripts = list(command), ""
         else:
             words, scripts = self._follow_scripts(shell)
-        missing = self._lacks_options(words, scripts) | self._lacks_variables(shell.variables, scripts)
+        missing = self._find_missing_options(words, scripts) | self._find_missing_variables(shell.variables, scripts)
         is_complete = shell.complete and (self.unit is None or self.unit.complete)
         read = [value for name, value in shell.variables.items() if _VARIABLES.fullmatch(name) and name != "CLASSPATH"]
         return missing, is_complete and not any(UNKNOWN in text for text in (*words, *read))
 
     def _follow_scripts(self, shell: Shell) -> tuple[list[str], str]:
-        """Source what zkServer.sh does. Return the options of the JVM that this sets, and the code of the scripts."""
+        """Source the environment files into `shell`, as zkServer.sh does. Return the JVM options and script code."""
         zookeeper = self.member.site.zookeeper
         conf = f"{zookeeper.home}/conf"
         if "ZOOCFGDIR" in self.process.environment or not is_directory(self.member.host, conf):
@@ -248,20 +251,26 @@ class _Start:
             scripts += f" {_DEFAULT_HEAP}"
         return words, scripts
 
-    def _lacks_options(self, words: list[str], scripts: str) -> dict[str, bool]:
-        given, names = set(map(_hidden, words)), set(map(_name, words))
-        exported = {_hidden(word) for name in _FLAGS for word in self.process.environment.get(name, "").split()}
+    def _find_missing_options(self, words: list[str], scripts: str) -> dict[str, bool]:
+        """Return the process's JVM options that `words` and `scripts` lack, each with whether it gets a new value."""
+        given, names = set(map(_hide_secret_value, words)), set(map(_strip_option_value, words))
+        exported = {
+            _hide_secret_value(word) for name in _FLAGS for word in self.process.environment.get(name, "").split()
+        }
         missing = {}
         for option in self.process.arguments[1:]:
             if not option.startswith("-") or option in ("-cp", "-classpath") or option in given:
                 continue
             is_literal = re.search(rf"{re.escape(option)}(?!\S)", scripts)
-            is_computed = f"{_name(option)}=$" in scripts and option not in exported  # its variable is compared
+            is_computed = (
+                f"{_strip_option_value(option)}=$" in scripts and option not in exported
+            )  # its variable is compared
             if not is_literal and not is_computed:
-                missing[option] = _name(option) in names
+                missing[option] = _strip_option_value(option) in names
         return missing
 
-    def _lacks_variables(self, variables: Mapping[str, str], scripts: str) -> dict[str, bool]:
+    def _find_missing_variables(self, variables: Mapping[str, str], scripts: str) -> dict[str, bool]:
+        """Return the process's `NAME=value` pairs that the start lacks, each with whether it gets a new value."""
         missing = {}
         for name, value in self.process.environment.items():
             if not _VARIABLES.fullmatch(name) or (name not in variables and f"export {name}" in scripts):
@@ -272,16 +281,16 @@ class _Start:
         return missing
 
 
-def _name(option: str) -> str:
+def _strip_option_value(option: str) -> str:
     """Return an option of the JVM without its value."""
     match = _OPTION.match(option)
     return re.sub(":[-+]", ":", match[0]) if match else option
 
 
-def _hidden(option: str) -> str:
+def _hide_secret_value(option: str) -> str:
     name, equals, value = option.partition("=")
     return f"{name}={hidden(name, value)}" if equals else option
 
 
-def _masked(setting: str) -> str:
+def _mask_secrets(setting: str) -> str:
     return mask_arguments(re.sub(r"secret:\w+|(?<=[Dd]igest=)\S+", MASK, setting))

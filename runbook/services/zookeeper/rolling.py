@@ -23,7 +23,7 @@ from runbook.site import HostParameters, Site
 
 @dataclass(repr=False)
 class EnsembleStart:
-    """One rolling start of the `members`. `before`: what their hosts showed when it began."""
+    """One rolling start of the `members`. `before`: their processes and files when it began."""
 
     site: Site
     mode: Mode
@@ -32,7 +32,7 @@ class EnsembleStart:
     _planned: set[str] = field(default_factory=set, init=False)
 
     def roll_out(self) -> ApplyResult:
-        """Give each member its turn. Raises what `Hosts.rolling` raises."""
+        """Start or restart the members that need it, one at a time, the leader last. Raises like `Hosts.rolling`."""
         return self.members.rolling(
             self.steps,
             order=self.leader_last,
@@ -43,7 +43,7 @@ class EnsembleStart:
         )
 
     def _is_unused(self, host: HostFacts) -> bool:
-        """Return whether a member has no process, and none has left data or a log. Raises FactUnknown."""
+        """Return whether the host has no ZooKeeper process, no data and no log. Raises FactUnknown."""
         site = self.site.on(host.name)
         member = HostMember(site, host)
         if member.process or member.candidates or newest_log(host, site.zookeeper.log_dir):
@@ -57,22 +57,22 @@ class EnsembleStart:
 
     def steps(self, host: HostParameters) -> list[Step]:
         """Return the steps that write the settings of a member, and start or restart it if it needs that."""
-        member = self._read(host)
+        member = self._read_member(host)
         if member is not None and member.problem:  # its process could not be compared with its files
             return [RefusedSettings("zookeeper", member.problem, "repair that on the host, then run this again")]
         site = self.site.on(host)
-        files = self._files(host, member)
+        files = self._list_file_steps(host, member)
         differences = member.settings(self.site, host) if member else None
         return [*files, *with_unit(site, service(site, differences, hosts=self.members))]
 
-    def _read(self, host: HostParameters) -> RunningMember | None:
-        """Return a member as it was `before` for its first plan, and as it is now when its turn has come."""
+    def _read_member(self, host: HostParameters) -> RunningMember | None:
+        """Return a member's state: from `before` on the first call (adds it to `_planned`), then read anew."""
         if host.name in self._planned and host.name in self.before:
             return running_members(self.site, self.members.only(host.name)).get(host.name)
         self._planned.add(host.name)
         return self.before.get(host.name)
 
-    def _files(self, host: HostParameters, member: RunningMember | None) -> Sequence[Step]:
+    def _list_file_steps(self, host: HostParameters, member: RunningMember | None) -> Sequence[Step]:
         """Return the steps for the files that change before the start."""
         if self.mode is Mode.PLAN:  # it also shows the restarts that its changes to myid and zoo.cfg will need
             return *identity(self.site, host), *settings(self.site, host)
@@ -95,13 +95,13 @@ class EnsembleStart:
             text = f"ZooKeeper on {host.name} exited after it was started"
             return CheckOutcome(False, text, hint="run the diagnosis (section 1.3)", final=True)
         serves = ensemble.is_back(host.name)
-        ignored = self._ignored_settings(host, running.get(host.name))
+        ignored = self._describe_ignored_settings(host, running.get(host.name))
         if serves.holds and ignored:
             text = f"ZooKeeper on {host.name} reports {ignored[0]}"
             return CheckOutcome(False, text, hint="correct the value in `settings`", final=True)
         return serves
 
-    def _ignored_settings(self, host: HostParameters, member: RunningMember | None) -> list[str]:
+    def _describe_ignored_settings(self, host: HostParameters, member: RunningMember | None) -> list[str]:
         """Describe the declared settings for which a member reports another value."""
         declared = self.site.declared(host, "zookeeper")
         if not declared or member is None:

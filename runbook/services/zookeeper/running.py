@@ -89,7 +89,7 @@ class RunningMember:
                 stopped, unnamed=True, stored=DataFileNames.read(member, member.candidates[0], member.config)
             )
         started = started_at(host, member.process)
-        started_with = _replaced_config(member, started)
+        started_with = _read_config_at(member, started)
         return replace(
             stopped,
             pid=str(member.process.pid),
@@ -110,17 +110,17 @@ class RunningMember:
         None if ZooKeeper does not run, or does not answer `conf`. From 3.5 on `conf` must be allowed
         (4lw.commands.whitelist).
         """
-        conf = self._conf(site, host)
+        conf = self._query_conf(site, host)
         if conf is None or not self.config.values:
             return None
         return RunningSettings(self.pid, running_differences(conf, self.config, host.myid or 0))
 
     def as_reported(self, site: Site, host: HostParameters) -> RunningMember:
-        """Return this member with the list that its process reports, which it does from 3.5 on."""
-        reported = ZooCfg(self._conf(site, host) or "", self.config.machine)
+        """Return a copy whose `started_with` is the answer to `conf`, if that lists members (from 3.5 on)."""
+        reported = ZooCfg(self._query_conf(site, host) or "", self.config.machine)
         return replace(self, started_with=reported) if reported.servers else self
 
-    def _conf(self, site: Site, host: HostParameters) -> str | None:
+    def _query_conf(self, site: Site, host: HostParameters) -> str | None:
         try:
             return four_letter_word(host.address, site.zookeeper.client_port, "conf") if self.pid else None
         except ServiceError:  # the times of its files still show whether the process has read them
@@ -135,15 +135,15 @@ def _has_transactions(site: Site, member: HostMember) -> bool:
     return any(re.match(r"(log|snapshot)\.[1-9a-f]", name) for name in names)
 
 
-def _data_of(member: EnsembleMember, shown: RunningMember) -> MemberData:
+def _classify_data(member: EnsembleMember, shown: RunningMember) -> MemberData:
     if shown.has_served or member.has_data:
         return MemberData.IN_USE
     # The log of one that serves no znodes contains only sessions.
     return MemberData.FILES if shown.has_files and member.stats is None else MemberData.NONE
 
 
-def _replaced_config(member: HostMember, moment: float) -> ZooCfg | None:
-    """Return the backup that was zoo.cfg at `moment`, if the runbook has replaced a list of members in it since."""
+def _read_config_at(member: HostMember, moment: float) -> ZooCfg | None:
+    """Return the backup that was zoo.cfg at `moment`; None if there is none, or if a dynamic file is in use."""
     host, path = member.host, member.files.path
     current = host.value(FileText(path))
     is_original = current is not None and max(current.modified, current.changed) < moment
@@ -166,7 +166,7 @@ def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:
 
 
 def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
-    """Ask all members, and add what their hosts showed (`running_members`): processes, lists in force, and groups.
+    """Query all members, and add the processes, member lists and groups that `running` has from their hosts.
 
     If they may be electing a leader, wait for the result: a restart would otherwise find "no quorum to lose". An
     election is limited by initLimit (ZooKeeper Administrator's Guide), so a longer state without a leader is an outage.
@@ -186,7 +186,7 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
             has_process=bool(shown.pid) or shown.unnamed,
             listed=listed,
             outdated=shown.outdated,
-            data=_data_of(member, shown),
+            data=_classify_data(member, shown),
             lost_data=shown.stored is not None and shown.stored.are_lost(member),
         )
 
@@ -248,7 +248,7 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostP
     gone = f"server.{former.myid}" if former else ""
     differing = [host for host in compared if could_split(joined[host].in_force, site, new_hosts, gone)]
     if 2 * len(differing) > len(compared):
-        raise _split_refusal(site, differing[0], joined[differing[0]].in_force, is_running=bool(running))
+        raise _build_split_error(site, differing[0], joined[differing[0]].in_force, is_running=bool(running))
     _refuse_unread(members, tolerated=len(compared) - 2 * len(differing))
 
 
@@ -259,7 +259,8 @@ def _refuse_unread(members: Mapping[str, RunningMember], tolerated: int) -> None
         raise StepFailed(message, "repair that on the host, then run this again")
 
 
-def _split_refusal(site: Site, host: str, in_force: ZooCfg, *, is_running: bool) -> StepFailed:
+def _build_split_error(site: Site, host: str, in_force: ZooCfg, *, is_running: bool) -> StepFailed:
+    """Return the error for a member list that could split the ensemble; `in_force` is the list on `host`."""
     current = ", ".join(f"{key}={value}" for key, value in in_force.servers.items())
     desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())
     hint = (
@@ -286,7 +287,7 @@ def settings_in_use(conf: str, config: ZooCfg, myid: int) -> SettingStates:
     """
     pairs = (line.split("=", 1) for line in conf.splitlines() if "=" in line)
     reported = {key.strip(): value.strip() for key, value in pairs}
-    upcoming = _effective_settings(config)
+    upcoming = _derive_effective_settings(config)
     running = {key: reported.get(key, value) for key, value in upcoming.items()}
     for key in running.keys() & DIRECTORIES:
         running[key] = running[key].removesuffix("/version-2")
@@ -300,7 +301,11 @@ def settings_in_use(conf: str, config: ZooCfg, myid: int) -> SettingStates:
             running[key] = reported.get(key, "none")
             upcoming[key] = config.servers.get(key, "none")
     return SettingStates(
-        "zookeeper", list(running), settings_of(running, "its process"), settings_of(upcoming, "zoo.cfg"), same=_same
+        "zookeeper",
+        list(running),
+        settings_of(running, "its process"),
+        settings_of(upcoming, "zoo.cfg"),
+        same=_is_same_setting,
     )
 
 
@@ -312,17 +317,18 @@ def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple
     return differences
 
 
-def _same(key: str, running: Setting, upcoming: Setting) -> bool:
+def _is_same_setting(key: str, running: Setting, upcoming: Setting) -> bool:
+    """Return whether two values of `key` mean the same. Relative directories count as equal."""
     if key in DIRECTORIES:
         is_comparable = running.value.startswith("/") and upcoming.value.startswith("/")
         return not is_comparable or same_path(running.value, upcoming.value)
     if key.startswith("server."):
-        voter = _voter(running.value)
-        return voter is not None and voter == _voter(upcoming.value)
+        voter = _parse_voter(running.value)
+        return voter is not None and voter == _parse_voter(upcoming.value)
     return running.value == upcoming.value
 
 
-def _effective_settings(config: ZooCfg) -> dict[str, str]:
+def _derive_effective_settings(config: ZooCfg) -> dict[str, str]:
     """Return the settings that `conf` reports, with the values that ZooKeeper derives from zoo.cfg."""
     values = config.values
     reported = (*OWN, "dataLogDir", "maxClientCnxns", "clientPortListenBacklog", *SESSION_TICKS)
@@ -339,7 +345,7 @@ def _effective_settings(config: ZooCfg) -> dict[str, str]:
     return settings
 
 
-def _voter(line: str) -> tuple[object, bool] | None:
+def _parse_voter(line: str) -> tuple[object, bool] | None:
     """Return the part of a line `server.N` that `conf` reports: addresses, and whether it is an observer."""
     server = ServerLine.parse(line)
     return None if server is None else (server.addresses, server.observer)

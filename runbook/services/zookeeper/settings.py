@@ -59,7 +59,7 @@ def versions_with(key: str) -> VersionRange | None:
 
 
 def declarable(config: ZooCfg) -> dict[str, str]:
-    """Return the settings of a zoo.cfg that differ from their defaults, as far as `settings` may have them."""
+    """Return the non-default settings of a zoo.cfg that the parameter `settings` accepts."""
     return {
         key: value
         for key, value in foreign_settings(config, (), {}).items()

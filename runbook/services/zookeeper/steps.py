@@ -1,4 +1,4 @@
-"""The desired state of a ZooKeeper host: myid, zoo.cfg and the daemon (document 1, 2.2.1, 2.2.2)."""
+"""The desired state of a ZooKeeper host: myid, zoo.cfg and the daemon (2016 guide: 1, 2.2.1, 2.2.2)."""
 
 from __future__ import annotations
 
@@ -56,6 +56,7 @@ class MyId(File):
         return (*super().needed_facts, self._directory)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the write of `myid`; None if it needs none. Replacing another id is marked irreversible."""
         step = self
         file = host.value(self._file)
         if file is None and self.is_optional and host.as_found.accepts(self.label, "absent"):
@@ -78,7 +79,7 @@ class MyId(File):
 def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
     """Return the step that writes the member's id to `myid` in dataDir (2.2.1).
 
-    The document writes it to a directory that ZooKeeper does not read.
+    The 2016 guide writes it to a directory that ZooKeeper does not read.
     """
     site = site.on(host)
     return (MyId(myid_path(site), f"{host.myid}\n", is_optional=len(site.having("zookeeper")) == 1),)

@@ -76,46 +76,47 @@ class Settings(EditedFile):
         return (*super().needed_facts, *(self.admin_server.needed_facts if self.admin_server else ()))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the edit of zoo.cfg with its gates. With `defers`, omit the `declared` keys of a running member."""
         present = host.value(self._file)
         if present is not None and present.kind != "file":
             self.present(host)  # raises
         content = present.data if present else b""
         config = ZooCfg.parse(content.removeprefix(BOM.encode("latin-1")))
-        step = self._fitted_to(host, config)._without_found(host, content, config)
-        edit = step._edit(host, pending, config)
+        step = self._adapt_to_host(host, config)._drop_keys_kept_as_found(host, content, config)
+        edit = step._plan_edit(host, pending, config)
         if self.declared is None:
             return edit
         edit = self.declared.judged(edit, config, host)
         if self.defers and HostMember(self.declared.site, host).process is not None:
             own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
-            return replace(step, values=own, declared=None)._edit(host, pending, config)
+            return replace(step, values=own, declared=None)._plan_edit(host, pending, config)
         return edit
 
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:
         names = dict((*self.values, *self.members))
         return [line for line in lines if line.partition("=")[0].strip() in names]
 
-    def _fitted_to(self, host: HostFacts, config: ZooCfg) -> Settings:
-        """Return the step for the paths, names and version of a host. Raises StepFailed if zoo.cfg must not change."""
+    def _adapt_to_host(self, host: HostFacts, config: ZooCfg) -> Settings:
+        """Return a copy for the paths, names and version of a host. Raises StepFailed if zoo.cfg must not change."""
         files = ConfigFiles(host, self.path, self.pid_file)
         step = replace(
             self,
-            same_dirs=self._same_dirs(config.values.get("dataDir"), files),
+            same_dirs=self._find_equivalent_data_dir(config.values.get("dataDir"), files),
             machine=files.joined(dict(self.members).values()).machine,
         )
         if self.admin_server:
             upcoming = self.declared.applied_to(config) if self.declared else config
             step = replace(step, values=(*self.values, *self.admin_server.settings(upcoming, host).items()))
         if config.dynamic_file is not None:
-            return step._without_members(config, files.dynamic)
+            return step._adapt_to_dynamic_file(config, files.dynamic)
         if config.groups:
             self._check_groups(config)
         return step
 
-    def _without_found(self, host: HostFacts, content: bytes, config: ZooCfg) -> Settings:
-        """Return the step without the keys that stay as found: left to ZooKeeper's default, or written another way."""
+    def _drop_keys_kept_as_found(self, host: HostFacts, content: bytes, config: ZooCfg) -> Settings:
+        """Return a copy without the keys that were accepted as found: unset, repeated, or spelled differently."""
         text = content.decode("latin-1").removeprefix(BOM)
-        right = self._right(text, dict((*self.values, *self.members)))
+        right = self._find_correct_keys(text, dict((*self.values, *self.members)))
 
         def stays(key: str, value: str) -> bool:
             if not content or key in right or config.values.get(key, value) != value:
@@ -130,7 +131,7 @@ class Settings(EditedFile):
             return replace(step, members=())
         return step
 
-    def _right(self, text: str, desired: Mapping[str, str]) -> set[str]:
+    def _find_correct_keys(self, text: str, desired: Mapping[str, str]) -> set[str]:
         """Return the keys that occur once, with the desired meaning."""
         lines, settings, right = natural_lines(text), tuple(parse_settings(text)), set()
         for key, value in desired.items():
@@ -139,14 +140,14 @@ class Settings(EditedFile):
                     right.add(key)
         return right
 
-    def _edit(self, host: HostFacts, pending: frozenset[str], config: ZooCfg) -> Change | None:
-        """Plan the edit of the file. Going back to another list of members could split the ensemble."""
+    def _plan_edit(self, host: HostFacts, pending: frozenset[str], config: ZooCfg) -> Change | None:
+        """Plan the edit of the file. A change of members is irreversible: a rollback could split the ensemble."""
         edit = super().plan_on(host, pending)
         if edit is not None and edit.content is not None and ZooCfg.parse(edit.content).servers != config.servers:
             return replace(edit, irreversible="the list of members changes", is_secret=False)
         return edit
 
-    def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:
+    def _find_equivalent_data_dir(self, value: str | None, files: ConfigFiles) -> frozenset[str]:
         """Return a set with the current value of dataDir if it can stay, or an empty set if it must be rewritten.
 
         Raises StepFailed if dataDir is not the desired directory.
@@ -168,9 +169,8 @@ class Settings(EditedFile):
             f"{KEEP_QUORUM}",
         )
 
-    def _without_members(self, config: ZooCfg, dynamic: ZooCfg | None) -> Settings:
-        """Return the step for a zoo.cfg with a dynamic file. Raises StepFailed if its members are not the desired
-        ones."""
+    def _adapt_to_dynamic_file(self, config: ZooCfg, dynamic: ZooCfg | None) -> Settings:
+        """Return a copy that leaves the members to the dynamic file. Raises StepFailed if they are wrong there."""
         file = config.dynamic_file
         if beside := ", ".join(sorted({*config.servers, *config.groups})):
             raise StepFailed(
@@ -216,11 +216,12 @@ class Settings(EditedFile):
             )
 
     def _edited(self, before: bytes) -> bytes:
+        """Return zoo.cfg with the desired settings and members; `before` itself if nothing must change."""
         text = before.decode("latin-1").removeprefix(BOM)
         desired = dict((*self.values, *self.members))
         if self.observer:
             desired["peerType"] = "observer"
-        right = self._right(text, desired)
+        right = self._find_correct_keys(text, desired)
         unwanted = [setting for setting in parse_settings(text) if self._is_unwanted(setting)]
         if right == desired.keys() and not unwanted and not before.startswith(BOM.encode("latin-1")):
             return before
@@ -228,7 +229,7 @@ class Settings(EditedFile):
         current = ZooCfg(text).values
         kept = {key for key in right if current[key] != desired[key]}
         written = {key: value for key, value in desired.items() if key not in kept}
-        return _rewrite(text, written, unwanted).encode("latin-1")
+        return _rewrite_lines(text, written, unwanted).encode("latin-1")
 
     def _is_unwanted(self, setting: PropertyLine) -> bool:
         """Return whether to remove a setting: one declared as null, a stray voter, or `peerType` of an observer."""
@@ -265,11 +266,11 @@ class DeclaredKeys:
         return ZooCfg("".join(f"{key}={value}\n" for key, value in values.items() if value is not None))
 
     def changed(self, config: ZooCfg) -> dict[str, str | None]:
-        """Return those that a zoo.cfg does not have yet."""
+        """Return the declared settings whose value in `config` is different."""
         return {key: value for key, value in self.values.items() if config.values.get(key) != value}
 
     def judged(self, edit: Change | None, config: ZooCfg, host: HostFacts) -> Change | None:
-        """Return the edit of a zoo.cfg behind the gates of the restart that will follow.
+        """Return `edit` with the gates of the restart that will follow.
 
         They are asked here, because any start activates the file. Raises StepFailed for a key that the member does not
         read, or with which it would lose its data.
@@ -292,6 +293,7 @@ class DeclaredKeys:
                 raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
 
     def _require_version(self, keys: list[str], host: HostFacts, has_run: bool) -> None:
+        """Raise StepFailed if the installed version lacks one of `keys`, or is unknown and the member has run."""
         zookeeper = self.site.zookeeper
         for key in keys:
             versions = versions_with(key)
@@ -307,7 +309,7 @@ class DeclaredKeys:
 
 
 def settings_to_write(member: HostMember, config: ZooCfg, values: Mapping[str, str | None]) -> SettingStates:
-    """Return the keys of a zoo.cfg that get these `values`. One without a value has its default. Raises FactUnknown."""
+    """Return the current and the new value of each key in `values`; None means its default. Raises FactUnknown."""
     defaults = {**DEFAULTS, "dataLogDir": member.data_dir or None}
     upcoming = settings_of({key: config.values.get(key) or defaults.get(key) for key in values}, member.files.path)
     written = settings_of({key: value or defaults.get(key) for key, value in values.items()}, "settings")
@@ -320,7 +322,7 @@ def settings_to_write(member: HostMember, config: ZooCfg, values: Mapping[str, s
     )
 
 
-def _rewrite(text: str, values: Mapping[str, str], unwanted: Sequence[PropertyLine]) -> str:
+def _rewrite_lines(text: str, values: Mapping[str, str], unwanted: Sequence[PropertyLine]) -> str:
     """Return a zoo.cfg without the `unwanted` lines, and with one line for each value: its first, or a new last one."""
     lines = natural_lines(text)
     replaced = [setting for setting in parse_settings(text) if setting.key in values]

@@ -20,15 +20,15 @@ _WRITE = "let chapter 1 write it; that restarts the member only while the others
 _OR_CORRECT = f"correct the parameters, or {_WRITE}"
 
 
-def _cause(name: str, cause: str, hint: str) -> KnownCause:
+def _define_cause(name: str, cause: str, hint: str) -> KnownCause:
     return KnownCause(f"zookeeper.{name}", cause, hint=hint, command=ROLLOUT, source=SOURCE)
 
 
-NO_ZOO_CFG = _cause(
+NO_ZOO_CFG = _define_cause(
     "zoo-cfg-missing", "zoo.cfg is missing", "copy it from another member, or correct zookeeper.conf_dir"
 )
-BYTE_ORDER_MARK = _cause("byte-order-mark", "zoo.cfg begins with a byte order mark", _WRITE)
-WRONG_MEMBERS = _cause("members-wrong", "the list of members is wrong", _OR_CORRECT)
+BYTE_ORDER_MARK = _define_cause("byte-order-mark", "zoo.cfg begins with a byte order mark", _WRITE)
+WRONG_MEMBERS = _define_cause("members-wrong", "the list of members is wrong", _OR_CORRECT)
 WRONG_DYNAMIC_MEMBERS = KnownCause(
     "zookeeper.dynamic-members-wrong",
     "the list of members in the dynamic file is wrong",
@@ -43,10 +43,10 @@ NO_DYNAMIC_FILE = KnownCause(
     on_host="ls -l {conf}",
     source="recorded from ZooKeeper 3.8.0: dynamic-missing.log",
 )
-OTHER_DATA_DIR = _cause("data-dir-differs", "dataDir differs from the parameters", _OR_CORRECT)
-OTHER_CLIENT_PORT = _cause("client-port-differs", "clientPort differs from the parameters", _OR_CORRECT)
-MYID_MISPLACED = _cause("myid-misplaced", "myid is in the wrong directory", MYID_MISSING.hint)
-MYID_WRONG = _cause("myid-wrong", "myid is wrong", MYID_MISSING.hint)
+OTHER_DATA_DIR = _define_cause("data-dir-differs", "dataDir differs from the parameters", _OR_CORRECT)
+OTHER_CLIENT_PORT = _define_cause("client-port-differs", "clientPort differs from the parameters", _OR_CORRECT)
+MYID_MISPLACED = _define_cause("myid-misplaced", "myid is in the wrong directory", MYID_MISSING.hint)
+MYID_WRONG = _define_cause("myid-wrong", "myid is wrong", MYID_MISSING.hint)
 LOOPBACK_ADDRESS = KnownCause(
     "zookeeper.address-is-loopback",
     "its own name resolves to a loopback address",
@@ -57,7 +57,7 @@ LOOPBACK_ADDRESS = KnownCause(
 
 
 def _is_alone(member: ZooKeeperDaemon) -> bool:
-    """Return whether it is a single server, which needs neither server lines nor an id."""
+    """Return whether the member is a single server, which needs neither server lines nor an id."""
     return len(member.site.having("zookeeper")) == 1 and not member.report.member.config.servers
 
 
@@ -67,7 +67,7 @@ def _is_alone(member: ZooKeeperDaemon) -> bool:
     *(OTHER_DATA_DIR, OTHER_CLIENT_PORT),
 )
 def zoo_cfg(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find what is wrong in zoo.cfg and its dynamic file."""
+    """Find a missing zoo.cfg or dynamic file, a byte order mark, and wrong members, dataDir or clientPort."""
     report, zookeeper, path = member.report, member.site.zookeeper, zoo_cfg_path(member.site)
     config, files = report.member.config, report.member.files
     if files.static is None:
@@ -80,7 +80,7 @@ def zoo_cfg(member: ZooKeeperDaemon) -> Iterator[Finding]:
         evidence = f"{path} names {files.dynamic_path} (dynamicConfigFile), which cannot be read"
         yield member.finding(NO_DYNAMIC_FILE, evidence, path=files.dynamic_path)
         return
-    if not _is_alone(member) and (wrong := list(_wrong_members(member))):
+    if not _is_alone(member) and (wrong := list(_describe_wrong_members(member))):
         cause, place = (WRONG_DYNAMIC_MEMBERS, files.dynamic_path) if files.dynamic_path else (WRONG_MEMBERS, path)
         yield member.finding(cause, f"{place} has {'; '.join(wrong)}", path=place)
     if not report.same_data_dir:
@@ -91,7 +91,8 @@ def zoo_cfg(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(OTHER_CLIENT_PORT, evidence)
 
 
-def _wrong_members(member: ZooKeeperDaemon) -> Iterator[str]:
+def _describe_wrong_members(member: ZooKeeperDaemon) -> Iterator[str]:
+    """Describe each `server.N` line that differs from the parameters, naming the hosts with another line."""
     site, config = member.site, member.report.member.config
     differences = member_differences(config.servers, server_lines(site), site.zookeeper.client_port, config.machine)
     for key, (current, desired) in differences.items():
@@ -128,7 +129,9 @@ def myid(member: ZooKeeperDaemon) -> Iterator[Finding]:
         finding = member.finding(MYID_MISSING, f"{path} does not exist")
     is_read_already = member.process is not None and not member.serves
     needs_restart = is_read_already and member.host.need(Platform()).has_systemd
-    if needs_restart or any(_wrong_members(member)):  # the expected id may be another member's; chapter 1 has guards
+    if needs_restart or any(
+        _describe_wrong_members(member)
+    ):  # the expected id may be another member's; chapter 1 has guards
         yield finding
     else:
         yield member.then_start(finding, f"echo {expected} > {shlex.quote(path)}", writes=(myid_path(member.site),))

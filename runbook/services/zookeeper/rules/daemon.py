@@ -1,4 +1,4 @@
-"""The member on a host as a daemon. Unlike the others, it often has no unit, and other ZooKeepers may run beside it."""
+"""A member as the shared daemon rules see it. It often has no unit, and other ZooKeepers may run beside it."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ class ZooKeeperDaemon(HostDaemon):
 
     @cached_property
     def report(self) -> MemberReport:
-        """Its files and processes on the host itself."""
+        """The member's files and processes on its host, outside containers."""
         self.host.load([*HostMember.needed_facts(self.site), CommandLines(), Processes(), *map(Unit, _UNITS)])
         return MemberReport(self.site.host(self.host.name), HostMember(self.site, self.host))
 
     @property
     def serves(self) -> bool:
-        """Whether it answers this machine as a part of the ensemble."""
+        """Whether the member answers this machine as a part of the ensemble."""
         asked = ensemble(self.cluster)
         member = asked[self.host.name]
         return member.stats is not None and (member.mode != "standalone" or len(asked.members) == 1)
@@ -94,7 +94,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @property
     def _has_left_pid(self) -> bool:
-        """Whether it is down and has no unit, and `zkServer.sh stop` has not removed its pid file."""
+        """Whether the member is down and has no unit, and `zkServer.sh stop` has not removed its pid file."""
         return self.process is None and self.unit is None and not self.container and bool(self.report.noted_pid)
 
     @property
@@ -109,7 +109,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @property
     def has_logged_its_end(self) -> bool:
-        """Whether its log ends with an error, or with words of Java or of the shell. Warnings are routine."""
+        """Whether the log ends with an error, or with output of Java or the shell. Warnings are routine."""
         last = self.complaints[-3:]
         return any(" - ERROR " in line for line in last) or bool(last and not _is_routine(last))
 
@@ -121,7 +121,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @cached_property
     def complaints(self) -> list[str]:
-        """Its warnings and errors since its last start, masked: those of its files, then of its unit or container."""
+        """The masked warnings and errors since the last start: from the log files, then the unit or container."""
         in_files = [] if self.container else list(self.report.complaints)
         if self.container or self.unit is not None:
             return in_files + warnings_among(recent_lines(self))
@@ -129,7 +129,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @property
     def user(self) -> str:
-        """The user as which it runs, or would start."""
+        """The user as which the member runs, or would start."""
         if self.process is None and self.unit is not None and self.unit.user:
             return self.unit.user
         return self.process.user if self.process else self.report.member.user
@@ -153,7 +153,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @property
     def others_have_quorum(self) -> bool:
-        """Whether a majority of the voters serves without it."""
+        """Whether a majority of the voters serves without this member."""
         asked = ensemble(self.cluster)
         serving = [voter.host for voter in asked.voters if voter.mode in ("leader", "follower")]
         return len(set(serving) - {self.host.name}) >= asked.majority
@@ -174,7 +174,7 @@ class ZooKeeperDaemon(HostDaemon):
         return "no enabled unit or init script, rc.local or crontab starts ZooKeeper"
 
     def finding(self, cause: KnownCause, evidence: str, **values: object) -> Finding:
-        """Its texts may also use `{myid}`, and its directories by the names below."""
+        """Return a finding whose texts may also use `{myid}` and the member's directories, such as `{data}`."""
         zookeeper, report = self.site.zookeeper, self.report
         paths = {"data": report.data, "txns": report.txns, "conf": zookeeper.conf_dir, "logs": zookeeper.log_dir}
         known = {**paths, "home": zookeeper.home, "stores": report.stores, "myid": report.host.myid}

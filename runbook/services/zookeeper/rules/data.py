@@ -1,4 +1,4 @@
-"""The data of a member: their directories, who may write them, and whether their files are whole."""
+"""Rules about a member's data: its directories, who may write them, and whether its files are intact."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(NO_DATA_DIRECTORY, f"{report.data} does not exist")
         return
     directories = host.existing(map(PathStatus, dict.fromkeys([report.data, *report.stores])))
-    culprits = _denied(member, directories)
+    culprits = _list_denied_files(member, directories)
     owners = sorted({file.owner for file in (*report.files, *report.txn_files)})
     if foreign := [item for item in culprits if item.owner != member.user or not item.mode & 0o200]:
         item, paths = foreign[0], shlex.join(item.path for item in directories)
@@ -81,7 +81,7 @@ def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(SEVERAL_OWNERS, evidence, user=member.user, stores=report.stores)
 
 
-def _denied(member: ZooKeeperDaemon, directories: Sequence[HostFile]) -> list[HostFile]:
+def _list_denied_files(member: ZooKeeperDaemon, directories: Sequence[HostFile]) -> list[HostFile]:
     """Return the directories that the member's user cannot write, and the data files that it cannot read."""
     report, host = member.report, member.host
     files = host.existing(PathStatus(f"{report.stores[0]}/{file.name}") for file in report.files)
@@ -113,22 +113,23 @@ def lost_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
 def data_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
     """Find damaged files by their first and last bytes, or by the log of a member that has ended."""
     report = member.report
-    damaged = _damage_in_data_dir(report)
+    damaged = _describe_damaged_files(report)
     damaged_txns = [damage for file in report.txn_files if (damage := file.damage())]
     if damaged or damaged_txns:
         places = ((damaged, report.stores[0]), (damaged_txns, report.stores[-1]))
         evidence = "; ".join(f"{'; '.join(damages)} (in {store})" for damages, store in places if damages)
         # Snapshots are valid without the logs after them, but logs are not without their snapshots.
-        yield _damaged(member, evidence, report.stores if damaged else report.stores[-1:])
+        yield _build_damage_finding(member, evidence, report.stores if damaged else report.stores[-1:])
     elif member.has_ended and DAMAGED.pattern and (line := next(filter(DAMAGED.pattern.search, member.complaints), "")):
-        finding = _damaged(member, _add_replayed_logs(report, f"log: {line}"), report.stores)
+        finding = _build_damage_finding(member, _add_replayed_logs(report, f"log: {line}"), report.stores)
         if _NO_SNAPSHOT in line:
             hint = "If 3.4 was replaced before it had written a snapshot, start once with snapshot.trust.empty=true"
             finding = replace(finding, hint=f"{finding.hint}. {hint}")
         yield finding
 
 
-def _damage_in_data_dir(report: MemberReport) -> list[str]:
+def _describe_damaged_files(report: MemberReport) -> list[str]:
+    """Describe the damaged files in dataDir."""
     # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
     snapshots = [file for file in report.files if file.name.startswith("snapshot.")]
     damaged = [damage for file in report.files if file not in snapshots and (damage := file.damage())]
@@ -137,7 +138,7 @@ def _damage_in_data_dir(report: MemberReport) -> list[str]:
     return damaged
 
 
-def _damaged(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> Finding:
+def _build_damage_finding(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> Finding:
     finding = member.finding(DAMAGED, evidence, why=_describe_quorum(member), stores=stores)
     if member.others_have_quorum:
         return moved_aside(member, finding, stores)
@@ -145,9 +146,9 @@ def _damaged(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> F
 
 
 def add_repair_of_damage(member: ZooKeeperDaemon, finding: Finding) -> Finding:
-    """Return a finding about a record that may be damaged, with its file and the way out."""
+    """Return a copy of a finding about a possibly damaged record, with the log's path and the repair."""
     report = member.report
-    repair = _damaged(member, _add_replayed_logs(report, finding.evidence), report.stores)
+    repair = _build_damage_finding(member, _add_replayed_logs(report, finding.evidence), report.stores)
     return replace(repair, id=finding.id, cause=finding.cause, hint=f"{finding.hint}: {repair.hint}")
 
 
@@ -158,7 +159,7 @@ def _describe_quorum(member: ZooKeeperDaemon) -> str:
 
 
 def _add_replayed_logs(report: MemberReport, evidence: str) -> str:
-    """Add where an unreadable record is. ZooKeeper logs the error without the name of the file."""
+    """Return `evidence` with the logs that may hold the unreadable record: ZooKeeper's error names no file."""
     logs = report.replayed_logs
     if not logs or not _IN_A_RECORD.search(evidence):
         return evidence
@@ -168,7 +169,10 @@ def _add_replayed_logs(report: MemberReport, evidence: str) -> str:
 
 
 def moved_aside(member: ZooKeeperDaemon, finding: Finding, stores: Sequence[str]) -> Finding:
-    """Return a finding whose command sets these data aside and starts the member, if it is down and a leader serves."""
+    """Return `finding` with a command that renames `stores` and starts the member. Nothing is run.
+
+    It is returned unchanged unless the member is down, has no container, and another member leads with data.
+    """
     leaders = [leader for leader in ensemble(member.cluster).leaders if leader.host != member.host.name]
     if member.process is not None or member.container or not any(leader.has_data for leader in leaders):
         return finding

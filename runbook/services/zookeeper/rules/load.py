@@ -22,37 +22,37 @@ from runbook.views.headroom import Gauge
 _DEFAULT_CONNECTIONS = "60"
 
 
-def _risk(name: str, cause: str, hint: str, on_host: str = "") -> KnownCause:
+def _define_risk(name: str, cause: str, hint: str, on_host: str = "") -> KnownCause:
     source = "ZooKeeper's Administrator's Guide of 3.4.6"
     return KnownCause(
         f"zookeeper.{name}", cause, hint=hint, on_host=on_host, source=source, kind=Kind.RISK, severity=Severity.WARNING
     )
 
 
-MANY_CONNECTIONS = _risk(
+MANY_CONNECTIONS = _define_risk(
     "many-connections",
     "a client has many connections to ZooKeeper",
     "on {client}, find the process that opens them (ss -tnp dport = :{port}), or raise maxClientCnxns",
 )
-MANY_ZNODES = _risk(
+MANY_ZNODES = _define_risk(
     "many-znodes",
     "ZooKeeper has many znodes",
     "members load all znodes at startup: back up, then delete those of clients that are gone. Delete none below "
     "mesos.zk_path or marathon.zk_path: they hold the election and all apps",
 )
-MANY_EPHEMERALS = _risk(
+MANY_EPHEMERALS = _define_risk(
     "many-ephemeral-znodes",
     "ZooKeeper has many ephemeral znodes",
     "look for a client that never closes its sessions: the word `dump` lists the znodes of each session",
 )
-LARGE_ZNODE = _risk(
+LARGE_ZNODE = _define_risk(
     "large-znode",
     "a znode of Marathon is near ZooKeeper's limit",
     "use fewer or smaller apps; set Marathon's flag zk_max_versions to 3; cancel stuck deployments",
 )
 
 
-def _busiest(cluster: ClusterReading, name: str) -> tuple[str, int]:
+def _find_busiest_client(cluster: ClusterReading, name: str) -> tuple[str, int]:
     """Return the client with the most connections to a member, and their number; 0 if that is not known."""
     load = member_loads(cluster).get(name)
     return max(load.clients.items() if load else (), key=lambda item: item[1], default=("", 0))
@@ -61,7 +61,7 @@ def _busiest(cluster: ClusterReading, name: str) -> tuple[str, int]:
 @host_rule(Area.ZOOKEEPER, "connection limit", TOO_MANY_CONNECTIONS)
 def connection_limit(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find a client that has reached maxClientCnxns: every further daemon on its host is refused."""
-    client, count = _busiest(cluster, host.name)
+    client, count = _find_busiest_client(cluster, host.name)
     member = ZooKeeperDaemon(cluster, host)
     if member.container:
         limit = member.container.zookeeper_setting(host, "maxClientCnxns")
@@ -79,7 +79,7 @@ def connections(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
     """Measure the connections of each member's busiest client."""
     limit = cluster.limits.connections_per_client
     for name in member_loads(cluster):
-        client, count = _busiest(cluster, name)
+        client, count = _find_busiest_client(cluster, name)
         if not count:
             continue
         evidence, severity = f"{plural(count, 'connection')} from {client}", Severity.OK

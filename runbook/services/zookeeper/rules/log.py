@@ -1,4 +1,4 @@
-"""What the log of a member reveals, if it does not serve and its host shows no cause."""
+"""Find the cause in the log of a member that does not serve, if the state of its host shows none."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _FROM_THE_LEADER = ("zookeeper.log-not-truncated", "zookeeper.files-disagree")
 
 
 def _is_explained(member: ZooKeeperDaemon) -> bool:
-    """Return whether the state of the host shows a cause. Its log would then name the same, less exactly."""
+    """Return whether a rule about the host's state finds a problem, which the log would only repeat."""
     rules = [process.pid_file_of, configuration.zoo_cfg, configuration.myid, data.directory, data.data_files]
     for rule in (*rules, ports.ports(ZooKeeperDaemon), limits.limits(ZooKeeperDaemon)):
         with suppress(RunbookError):  # that rule reports it
@@ -52,19 +52,19 @@ def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     causes = NOT_STARTING if member.process is None else NOT_SERVING
     revealed = dict(logged(complaints, causes))
     if cause := next((cause for cause in causes if cause in revealed), None):
-        yield _revealed(member, cause, f"log: {revealed[cause]}")
+        yield _build_log_finding(member, cause, f"log: {revealed[cause]}")
     elif member.process is None:
-        yield from _why_ended(member, complaints)
+        yield from _explain_exit(member, complaints)
 
 
-def _why_ended(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterator[Finding]:
-    if misplaced := list(_misplaced(member)):
+def _explain_exit(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterator[Finding]:
+    if misplaced := list(_find_misplaced_files(member)):
         yield from misplaced
     elif member.is_restarting or not member.was_killed:
         yield ending(member, complaints, member_log_command(member))
 
 
-def _revealed(member: ZooKeeperDaemon, cause: KnownCause, evidence: str) -> Finding:
+def _build_log_finding(member: ZooKeeperDaemon, cause: KnownCause, evidence: str) -> Finding:
     finding = member.finding(cause, evidence)
     if cause.id in _FROM_THE_LEADER:
         return data.moved_aside(member, finding, member.report.stores)
@@ -73,8 +73,8 @@ def _revealed(member: ZooKeeperDaemon, cause: KnownCause, evidence: str) -> Find
     return finding
 
 
-def _misplaced(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find files in each other's directory, which ZooKeeper names only from 3.4.13 on."""
+def _find_misplaced_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
+    """Find transaction logs in dataDir and snapshots in dataLogDir. ZooKeeper logs that only from 3.4.13 on."""
     report = member.report
     if member.container or len(report.stores) == 1:
         return

@@ -22,9 +22,10 @@ _THEN_RESTART = f", then restart: {KEEP_QUORUM}"
 _JAVA = "grep -s . {conf}/java.env {conf}/zookeeper-env.sh"
 
 
-def _logged(
+def _define_log_cause(
     name: str, pattern: str, cause: str, hint: str, *, command: str = "", on_host: str = "", source: str = SOURCE
 ) -> KnownCause:
+    """Return a cause that `pattern` recognises in the log. Its default command shows zoo.cfg."""
     if not command and not on_host:
         on_host = "grep '^[^#]' {conf}/zoo.cfg"
     return KnownCause(
@@ -38,7 +39,7 @@ def _logged(
     )
 
 
-TXNS_AMONG_SNAPSHOTS = _logged(
+TXNS_AMONG_SNAPSHOTS = _define_log_cause(
     "logs-among-snapshots",
     r"Snapshot directory has log files",
     "transaction logs are in the snapshots' directory",
@@ -47,7 +48,7 @@ TXNS_AMONG_SNAPSHOTS = _logged(
     on_host="mv -n {data}/version-2/log.* {txns}/version-2/",
     source="recorded from ZooKeeper 3.8.0: snapshots-folder-has-logs.log",
 )
-SNAPSHOTS_AMONG_TXNS = _logged(
+SNAPSHOTS_AMONG_TXNS = _define_log_cause(
     "snapshots-among-logs",
     r"Log directory has snapshot files",
     "snapshots are in the transaction logs' directory",
@@ -56,7 +57,7 @@ SNAPSHOTS_AMONG_TXNS = _logged(
     on_host="mv -n {txns}/version-2/snapshot.* {data}/version-2/",
     source="recorded from ZooKeeper 3.8.0: logs-folder-has-snapshots.log",
 )
-NO_DATA_DIRECTORY = _logged(
+NO_DATA_DIRECTORY = _define_log_cause(
     "no-data-directory",
     r"dataLogDir \S+ is missing|Missing (data|snap) directory|Unable to create (data|snap) directory",
     "a data directory is missing",
@@ -65,7 +66,7 @@ NO_DATA_DIRECTORY = _logged(
     on_host="ls -ld {directories}; cat /etc/fstab",
     source="ZooKeeper 3.8.0, FileTxnSnapLog.java",
 )
-NO_ACCESS = _logged(
+NO_ACCESS = _define_log_cause(
     "no-access",
     r"Cannot write to (data|snap) directory|\(Permission denied\)|AccessDeniedException",
     "ZooKeeper has no access to its files",
@@ -73,7 +74,7 @@ NO_ACCESS = _logged(
     on_host="ls -lR {directories} {logs}",
     source="recorded from ZooKeeper 3.8.0: permission.log",
 )
-MYID_MISSING = _logged(
+MYID_MISSING = _define_log_cause(
     "myid-missing",
     r"myid file is missing",
     "myid is missing",
@@ -81,14 +82,14 @@ MYID_MISSING = _logged(
     command=ROLLOUT,
     source="recorded from ZooKeeper 3.8.0: myid-missing.log",
 )
-_UNRESOLVED = _logged(
+_UNRESOLVED = _define_log_cause(
     "name-unresolved",
     r"Address unresolved|UnknownHostException|<unresolved>|UnresolvedAddressException",
     "a host name in zoo.cfg cannot be resolved",
     "make the names in the server lines and in clientPortAddress resolve (getent hosts NAME), then apply chapter 1",
     source="recorded from ZooKeeper 3.8.0: unresolved.log",
 )
-TOO_MANY_CONNECTIONS = _logged(
+TOO_MANY_CONNECTIONS = _define_log_cause(
     "connections-exhausted",
     r"Too many connections from",
     "a client has as many connections as ZooKeeper allows, and gets no further one",
@@ -96,7 +97,7 @@ TOO_MANY_CONNECTIONS = _logged(
     on_host="ss -tnp dport = :{port} or sport = :{port}",
     source="ZooKeeper 3.4.6, NIOServerCnxnFactory.java",
 )
-RECORD_TOO_LONG = _logged(
+RECORD_TOO_LONG = _define_log_cause(
     "record-too-long",
     r"Unreasonable length = \d+",
     "a record on disk is longer than jute.maxbuffer",
@@ -112,25 +113,25 @@ NOT_STARTING: tuple[KnownCause, ...] = (
     NO_DATA_DIRECTORY,
     NO_ACCESS,
     RECORD_TOO_LONG,
-    _logged(
+    _define_log_cause(
         "members-beside-dynamic",
         r"must be in a separate dynamic config file",
         "zoo.cfg has members beside dynamicConfigFile",
         "remove the lines server.N, group.N and weight.N from {conf}/zoo.cfg, then start",
     ),
-    _logged(
+    _define_log_cause(
         "dynamic-file-invalid",
         r"dynamic file shouldn't have version|Unrecognised parameter: ",
         "the dynamic file is invalid",
         "leave only server.N, group.N and weight.N in the file that dynamicConfigFile names, then start",
     ),
-    _logged(
+    _define_log_cause(
         "client-ports-differ",
         r"client address for this server .* is different",
         "clientPort differs between zoo.cfg and the dynamic file",
         "remove clientPort from {conf}/zoo.cfg, or use the same port in both, then start",
     ),
-    _logged(
+    _define_log_cause(
         "id-not-listed",
         r"My id \d+ not in the peer list|No QuorumServer corresponding to myid",
         "no server line has its id",
@@ -138,7 +139,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         command=ROLLOUT,
         source="recorded from ZooKeeper 3.8.0: no-such-id.log",
     ),
-    _logged(
+    _define_log_cause(
         "myid-not-a-number",
         r"serverid .* is not a number",
         "myid is not a number",
@@ -146,46 +147,46 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         command=ROLLOUT,
     ),
     _UNRESOLVED,
-    _logged(
+    _define_log_cause(
         "too-few-voters",
         r"Observers w/o",
         "there are observers and too few voting members",
         "make at least two members voters, then start",
     ),
-    _logged(
+    _define_log_cause(
         "groups-invalid",
         r"is not in a group|is in multiple groups|Every server must be in exactly one group",
         "the groups of zoo.cfg do not contain each voting member once",
         "correct group.N in {conf}/zoo.cfg, the same on all members, then start",
     ),
     MYID_MISSING,
-    _logged(
+    _define_log_cause(
         "setting-missing",
         r"(dataDir|clientPort|tickTime|initLimit|syncLimit) is not set",
         "zoo.cfg lacks a required setting",
         "let chapter 1 write the setting, and start the member",
         command=ROLLOUT,
     ),
-    _logged(
+    _define_log_cause(
         "server-ports-wrong",
         r"Missing election port for server|Client and election port must be different",
         "a server line has wrong ports",
         "let chapter 1 write server.N=HOST:2888:3888, and start the member",
         command=ROLLOUT,
     ),
-    _logged(
+    _define_log_cause(
         "session-limits",
         r"minSessionTimeout must not be larger than maxSessionTimeout",
         "the limits of the session time-out contradict each other",
         "correct minSessionTimeout and maxSessionTimeout in {conf}/zoo.cfg (by default 2 and 20 ticks), then start it",
     ),
-    _logged(
+    _define_log_cause(
         "election-algorithm",
         r"Invalid electionAlg value",
         "this ZooKeeper no longer has the configured election algorithm",
         "remove electionAlg from {conf}/zoo.cfg on all members, then start",
     ),
-    _logged(
+    _define_log_cause(
         "jaas",
         r"Could not configure server because SASL configuration|No JAAS configuration section named",
         "ZooKeeper cannot log in with its JAAS file",
@@ -193,13 +194,13 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         on_host=_JAVA,
         source="ZooKeeper 3.4.6, ServerCnxnFactory.java",
     ),
-    _logged(
+    _define_log_cause(
         "metrics-provider",
         r"Cannot boot MetricsProvider|metrics provider class was not found",
         "the metrics provider does not start",
         "correct metricsProvider.className in {conf}/zoo.cfg, and free its metricsProvider.httpPort (by default 7000)",
     ),
-    _logged(
+    _define_log_cause(
         "jmx-port-taken",
         r"Port already in use: \d+",
         "another process uses its JMX port",
@@ -207,7 +208,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         on_host="ss -lntp",
         source="messages of OpenJDK 8",
     ),
-    _logged(
+    _define_log_cause(
         "foreign-address",
         r"Cannot assign requested address",
         "its own server line has an address that the host does not have",
@@ -215,7 +216,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         command=ROLLOUT,
         source="recorded from ZooKeeper 3.8.0: own-address-elsewhere.log",
     ),
-    _logged(
+    _define_log_cause(
         "admin-port-taken",
         r"(Unable to start|Problem starting) AdminServer",
         "the port of the AdminServer is in use",
@@ -223,7 +224,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         " then start",
         source="ZooKeeper 3.8.0, JettyAdminServer.java",
     ),
-    _logged(
+    _define_log_cause(
         "port-was-taken",
         r"Address already in use|BindException: (?!Cannot assign|Permission denied)",  # Java translates the message
         "another process used its port when it started",
@@ -231,7 +232,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         command=ROLLOUT,
         source="recorded from ZooKeeper 3.8.0: port-taken.log",
     ),
-    _logged(
+    _define_log_cause(
         "classes-missing",
         r"Could not find or load main class|NoClassDefFoundError: org/(apache|slf4j)",
         "Java does not find ZooKeeper's classes",
@@ -240,7 +241,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         source="messages of OpenJDK 8",
     ),
     *LOGGED_BY_ANY,
-    _logged(
+    _define_log_cause(
         "log-not-truncated",
         r"Not able to truncate the log|Unable to truncate Txn log|Failed to process transaction type",
         "its transaction log cannot be brought to the leader's state",
@@ -248,7 +249,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         on_host=_LIST,
         source="ZooKeeper 3.4.6, Learner.java and FileTxnSnapLog.java",
     ),
-    _logged(
+    _define_log_cause(
         "files-disagree",
         r"Unable to load database on disk|Found null in .*Epoch|(current|accepted)Epoch|the (current|"
         r"accepted) epoch",
@@ -257,7 +258,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         on_host=_LIST,
         source="recorded from ZooKeeper 3.8.0: epochs.log",
     ),
-    _logged(
+    _define_log_cause(
         "zoo-cfg-invalid",
         r"Invalid config, exiting abnormally|ConfigException|Invalid arguments, exiting abnormally",
         "zoo.cfg is invalid",
@@ -268,7 +269,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
 """Causes for a member that has ended; the most specific first, because one failure logs several lines."""
 
 NOT_SERVING: tuple[KnownCause, ...] = (
-    _logged(
+    _define_log_cause(
         "leader-is-older",
         r"Epoch of leader is lower|Leaders epoch, .* is less than accepted epoch|"
         r"less than our accepted epoch",
@@ -279,7 +280,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         source="ZooKeeper 3.4.6, Follower.java and Learner.java",
     ),
     _UNRESOLVED,
-    _logged(
+    _define_log_cause(
         "election-port-closed",
         r"As I'm leaving the listener thread|Leaving listener thread for address",
         "it no longer listens at its election port",
@@ -287,14 +288,14 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         on_host="ss -lntp",
         source="ZooKeeper 3.4.6, QuorumCnxManager.java",
     ),
-    _logged(
+    _define_log_cause(
         "peer-credentials",
         r"Server failed to authenticate quorum learner|Authentication failed against server addr",
         "the members do not accept each other's credentials",
         "make quorum.auth.* in zoo.cfg and the JAAS files agree on all members" + _THEN_RESTART,
         source="ZooKeeper 3.8.0, LearnerHandler.java and SaslQuorumAuthLearner.java",
     ),
-    _logged(
+    _define_log_cause(
         "foreign-member",
         r"Invalid server id: \d+",
         "a member that is not in its list takes part in the election",
@@ -302,7 +303,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         command="runbook plan SITE --chapters 1",
         source="ZooKeeper 3.4.6, QuorumCnxManager.java",
     ),
-    _logged(
+    _define_log_cause(
         "leader-record-too-long",
         r"Unreasonable length = \d+",
         "a record of the leader is longer than jute.maxbuffer",
@@ -310,7 +311,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         on_host=_JAVA,
         source="ZooKeeper 3.4.6, BinaryInputArchive.java",
     ),
-    _logged(
+    _define_log_cause(
         "slow-disk",
         r"fsync-ing the write ahead log in .* took \d{5,}ms",
         "its disk is too slow for the time limits of the ensemble",

@@ -56,7 +56,7 @@ OTHER_ZOO_CFG = KnownCause(
 
 @member_rule("pid file", PID_REUSED, PID_UNNAMED)
 def pid_file_of(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find a pid file that misleads zkServer.sh."""
+    """Find a pid file that names another program, or does not name the running member."""
     report = member.report
     path, pid = pid_file(member.site), report.noted_pid
     process = member.host.value(Process(int(pid))) if pid else None
@@ -86,7 +86,7 @@ def pid_file_of(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 @member_rule("paths", OTHER_PATH, OTHER_ZOO_CFG)
 def paths(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find paths in which the start of the member differs from the parameters."""
+    """Find a pid file, log directory or zoo.cfg of the member that differs from the parameters."""
     environment = text_of(member.host, f"{member.site.zookeeper.conf_dir}/zookeeper-env.sh") or ""
     for _, evidence, hint in moved(member.site, environment):
         yield member.finding(OTHER_PATH, evidence, how=hint)
@@ -100,7 +100,7 @@ def paths(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 @member_rule("Java", NO_JAVA)
 def java(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find that zkServer.sh lacks Java, which it tells only to the terminal. A unit has that in its log."""
+    """Find that zkServer.sh lacks Java. The script prints that only to the terminal; a unit logs it."""
     if member.process is not None or member.start_command:
         return
     if not has_java(member.host, member.site.zookeeper.conf_dir) and member.host.value(ProgramPath("java")) is None:

@@ -65,29 +65,29 @@ OUT_OF_SYNC = KnownCause(
 
 @cluster_rule(Area.ZOOKEEPER, "quorum", NO_QUORUM, SEVERAL_LEADERS, STANDALONE, NOT_SERVING, OUT_OF_SYNC)
 def quorum(cluster: ClusterReading) -> Iterator[Finding]:
-    """Judge what the members report."""
-    asked = ensemble(cluster)
-    lone = [member for member in asked.members if member.mode == "standalone" and len(asked.members) > 1]
-    silent = [member for member in asked.members if member.stats is None]
-    has_quorum = bool(asked.leaders) or any(member.mode in ("follower", "observer") for member in asked.members)
+    """Find a lost quorum, several leaders, and members that are standalone, not serving or out of sync."""
+    reported = ensemble(cluster)
+    lone = [member for member in reported.members if member.mode == "standalone" and len(reported.members) > 1]
+    silent = [member for member in reported.members if member.stats is None]
+    has_quorum = bool(reported.leaders) or any(member.mode in ("follower", "observer") for member in reported.members)
     for member in lone:
         yield STANDALONE.finding(member.host, "it reports the mode standalone")
     if not has_quorum:
-        yield _no_quorum(asked, lone)
+        yield _build_no_quorum_finding(reported, lone)
         return
     for member in silent:
         yield NOT_SERVING.finding(member.host, member.problem, logs=cluster.site.on(member.host).zookeeper.log_dir)
-    yield from _leadership(asked, all_serve=not silent and not lone)
+    yield from _find_leader_problems(reported, all_serve=not silent and not lone)
 
 
-def _no_quorum(asked: Ensemble, lone: Sequence[EnsembleMember]) -> Finding:
+def _build_no_quorum_finding(asked: Ensemble, lone: Sequence[EnsembleMember]) -> Finding:
     running = [voter.host for voter in asked.voters if voter.runs and voter not in lone]
     needed = f"a quorum needs {asked.majority} of {plural(len(asked.voters), 'voter')}"
     evidence = f"answering: {', '.join(running) or 'none'}; {needed}"
     return NO_QUORUM.finding("", evidence, involves=[member.host for member in asked.members])
 
 
-def _leadership(asked: Ensemble, *, all_serve: bool) -> Iterator[Finding]:
+def _find_leader_problems(asked: Ensemble, *, all_serve: bool) -> Iterator[Finding]:
     if len(asked.leaders) > 1:
         names = [member.host for member in asked.leaders]
         yield SEVERAL_LEADERS.finding("", f"{' and '.join(names)} lead", involves=names)

@@ -22,7 +22,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
 from runbook.services.zookeeper import boot
 from runbook.services.zookeeper.boot import MemberUnit
-from runbook.services.zookeeper.chapter import _newest_log
+from runbook.services.zookeeper.chapter import _read_newest_log
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, foreign_settings
 from runbook.services.zookeeper.files import MemberFiles, note_files, started_with
 from runbook.services.zookeeper.foreign import foreign_findings
@@ -367,7 +367,7 @@ def test_foreign_settings_and_logs_show_no_secrets(monkeypatch: pytest.MonkeyPat
         shown = (
             repr(foreign_findings(site(), hosts))
             + repr(member)
-            + repr(_newest_log(host.facts(), site().zookeeper.log_dir, 5))
+            + repr(_read_newest_log(host.facts(), site().zookeeper.log_dir, 5))
         )
     assert all(text in shown for text in ("keyStore.password=***", "superDigest=***", "started\\n"))
     assert "hunter2" not in shown
