@@ -1,4 +1,4 @@
-"""What the runbook knows about each system of the cluster, in the order of the document's chapters.
+"""The code for each system of the cluster, in the order of the 2016 guide's chapters.
 
     0  overview     1  zookeeper    2, 3  mesos       4  marathon
     5  docker       6  mysql        7     registry    8  registry_web

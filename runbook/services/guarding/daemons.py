@@ -1,4 +1,4 @@
-"""The rules of each daemon (`remote.guarding.DaemonRules`), taken from its chapter."""
+"""The guards, host order and health check of each daemon (`remote.guarding.DaemonRules`), taken from its chapter."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ from runbook.steps.daemons import package_name
 
 
 class _Rules(ABC):
-    """The rules for one call. `hosts` are all that have the role."""
+    """The guards of one daemon for one call of a user's chapter. `hosts` are all that have the role."""
 
     patience = 60.0
 
@@ -53,6 +53,7 @@ class _Rules(ABC):
         self._must_run: dict[str, bool] = {}
 
     def guarded(self, host: HostParameters, step: Step) -> Step:
+        """Wrap a user's step in the guards, noting if its service must run. Raises ValueError for other steps."""
         if isinstance(step, Package):
             return self.package(host, step, step.name, step.version)
         if isinstance(step, Rpm):
@@ -69,6 +70,7 @@ class _Rules(ABC):
         return hosts
 
     def is_well(self, host: HostParameters) -> CheckOutcome:
+        """Check that the daemon works on `host`; pass without a check if the steps do not start it."""
         # A host that is not selected has no step here, and counts like those that are.
         if self._must_run.get(host.name, any(self._must_run.values())):
             return self.is_back(host)
@@ -81,6 +83,7 @@ class _Rules(ABC):
         return math.inf
 
     def count_tasks(self) -> Mapping[str, int]:
+        """Return the number of Marathon's live tasks by app; empty if Marathon is absent or does not answer."""
         if not self.site.having("marathon"):
             return {}
         try:
@@ -91,20 +94,20 @@ class _Rules(ABC):
 
     @abstractmethod
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
-        """Return a step for the daemon with its guards."""
+        """Return the user's `step` for the daemon's service, wrapped in the daemon's guards."""
 
     @abstractmethod
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        """Return a step for a package of the daemon with its guards."""
+        """Return the user's `step` for a package of the daemon, wrapped in the daemon's guards."""
 
     @abstractmethod
     def is_back(self, host: HostParameters) -> CheckOutcome:
         """Check that the daemon works on a host."""
 
-    def _unless_declared(
+    def _compare_package(
         self, host: HostParameters, section: str, name: str, version: str | None
     ) -> tuple[str, str] | None:
-        """Refuse another package than that of the parameters: the order of an upgrade is judged by them."""
+        """Return message and hint if the package differs from the parameters, by which upgrades are ordered."""
         declared = self.site.on(host).value(section)
         if (name, version) == (declared.package, declared.version):
             return None
@@ -119,7 +122,7 @@ class _ZooKeeperRules(_Rules):
         return JudgedStep(step, replace(zookeeper.service(self.site.on(host), hosts=self.hosts), running=step.running))
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        return JudgedStep(step, zookeeper.service(self.site.on(host), hosts=self.hosts), refusal=_unless_plain(name))
+        return JudgedStep(step, zookeeper.service(self.site.on(host), hosts=self.hosts), refusal=_vet_name(name))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return ensemble_of(self.site, running_members(self.site, self.hosts)).order(hosts)
@@ -132,14 +135,14 @@ class _MesosRules(_Rules):
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
         steps = mesos.install(self.site.on(host), UpgradeOrder(self.site, self.role, self.hosts))
         judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
-        return JudgedStep(step, judge, keep_setup(judge.name), self._unless_declared(host, "mesos", name, version))
+        return JudgedStep(step, judge, keep_setup(judge.name), self._compare_package(host, "mesos", name, version))
 
 
 class _MasterRules(_MesosRules):
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
         if step.running:
             return JudgedStep(step, master_steps.master_service(self.site, hosts=self.hosts, host=host))
-        return JudgedStep(step, _service(master_steps.without_master(_without_roles(host), self.site), MASTER))
+        return JudgedStep(step, _pick_service(master_steps.without_master(_drop_roles(host), self.site), MASTER))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return MasterEnsemble.ask(self.site, self.hosts).order(hosts)
@@ -155,8 +158,8 @@ class _SlaveRules(_MesosRules):
         self._rolling = rolling.RollingSlaves(self.site, self.hosts, expected, rolling.restarts_end_tasks(expected))
 
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
-        steps = self._rolling.steps(host) if step.running else mesos.without_slave(_without_roles(host))
-        return JudgedStep(step, _service(steps, SLAVE))
+        steps = self._rolling.steps(host) if step.running else mesos.without_slave(_drop_roles(host))
+        return JudgedStep(step, _pick_service(steps, SLAVE))
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         return self._rolling.is_back(host)
@@ -172,6 +175,7 @@ class _MarathonRules(_Rules):
     patience = 90.0
 
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        """Wrap `step` in the guards of Marathon's chapter, plus the check that the others can spare this host."""
         judge = marathon.service(self.site, host, self.hosts)
 
         def guard(name: str, change: Change) -> Sequence[Precondition]:
@@ -184,7 +188,7 @@ class _MarathonRules(_Rules):
         declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.hosts)
         # A judge installs nothing, so it needs no file.
         judge = MarathonPackage(declared.package, declared.version, Path("none.rpm"), "0" * 64, order=order)
-        return JudgedStep(step, judge, refusal=self._unless_declared(host, "marathon", name, version))
+        return JudgedStep(step, judge, refusal=self._compare_package(host, "marathon", name, version))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return Instances.ask(self.site).order(hosts)
@@ -205,13 +209,14 @@ class _DockerRules(_Rules):
         return JudgedStep(step, judge, REMEMBER if step.running else "")
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        """Wrap `step` in the guards of Docker's package, and remember whether Docker must run afterwards."""
         daemon = self._before.daemons[host.name]
         self._must_run.setdefault(host.name, bool(daemon.pid or daemon.problem or daemon.awaited))
         shipped = docker.install(self.site, host)
         assert isinstance(shipped, Package)
         software = step.software if isinstance(step, Package) else None
         judge = replace(shipped, name=name, version=version, software=software)
-        return JudgedStep(step, judge, REMEMBER, _unless_plain(name))
+        return JudgedStep(step, judge, REMEMBER, _vet_name(name))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return sorted(hosts, key=lambda host: self._before.daemons[host.name].awaited is None)
@@ -223,19 +228,19 @@ class _DockerRules(_Rules):
         return self._before.works(self.hosts, host)
 
 
-def _unless_plain(name: str) -> tuple[str, str] | None:
-    """Refuse a package name with a version or a glob: rpm reports it as not installed, which hides an upgrade."""
+def _vet_name(name: str) -> tuple[str, str] | None:
+    """Return message and hint for a name with a version or glob: rpm reports it as missing, hiding an upgrade."""
     if name == package_name(name) and set(name).isdisjoint("*?["):
         return None
     return f"cannot tell which package {name} replaces", "give the step a plain name and a version"
 
 
-def _without_roles(host: HostParameters) -> HostParameters:
+def _drop_roles(host: HostParameters) -> HostParameters:
     return host.model_copy(update={"roles": ()})
 
 
-def _service(steps: Sequence[Step], name: str) -> Step:
-    """Return the service among the steps of a chapter. If the chapter refuses the host, its only step has the cause."""
+def _pick_service(steps: Sequence[Step], name: str) -> Step:
+    """Return the service `name` among a chapter's steps, or else the first step, which has the refusal."""
     return next((step for step in steps if isinstance(step, Service) and step.name == name), steps[0])
 
 

@@ -1,4 +1,4 @@
-"""A step that does what its author wrote, under the gates and preconditions of the step in the daemon's chapter."""
+"""Run a user's step under the gates and preconditions of the matching step in the daemon's chapter (the *judge*)."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _HARMLESS = frozenset({"enable", "disable", "disable --runtime"})
 
 @dataclass
 class JudgedStep(Restartable):
-    """`step` on one host. If it plans a change, `judge` plans the same; only the script of `step` runs.
+    """A user's `step` on one host. Its change gets the gates of `judge`, but only the script of `step` runs.
 
     prelude: sh text that runs before a change that is judged.
     refusal: message and hint if no change is allowed at all.
@@ -42,6 +42,7 @@ class JudgedStep(Restartable):
     _judged: Change | None = field(default=None, init=False)  # belongs to the last plan
 
     def __post_init__(self) -> None:
+        """Replace `judge` by a copy that plans a restart on request, and accepts the flags that `step` watches."""
         if isinstance(self.judge, Service | CommandService):
             self.judge = replace(self.judge, restart_if_newer=(*self.judge.restart_if_newer, _REQUEST))
         if isinstance(self.judge, ConfiguredDaemon):  # a flag whose file the step watches is not foreign to it
@@ -77,6 +78,7 @@ class JudgedStep(Restartable):
         return self.step.probe()
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change of `step` with the judge's gates; keep the judge's in `_judged`. Raises StepFailed."""
         change = plan_step(self.step, host, pending)
         self._judged = None
         if change is None or _is_harmless(change):
@@ -88,17 +90,17 @@ class JudgedStep(Restartable):
                 return change
             change = change.with_gate(UPGRADE, change.summary)
 
-        judged = self._ask_judge(change, host, pending)
+        judged = self._plan_with_judge(change, host, pending)
         self._judged = judged
         if judged.chosen and judged.chosen != change.chosen:  # the step must install the version that was judged
             change = plan_step(self.step.with_choice(judged.chosen), host, pending) or change
         change = replace(change, irreversible=change.irreversible or judged.irreversible)
-        return _with_gates_of(judged, change)
+        return _copy_gates(judged, change)
 
-    def _ask_judge(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
-        """Return the same change as the daemon's chapter plans it. Raises StepFailed if that would do less."""
+    def _plan_with_judge(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
+        """Return the change as the daemon's chapter plans it. Raises StepFailed if its guards do not cover `change`."""
         judged = plan_alone(self.judge, host, pending | {_REQUEST})
-        if judged is None or not _covers(judged, change):
+        if judged is None or not _are_guards_sufficient(judged, change):
             raise StepFailed(
                 f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
                 "plan the daemon's chapter; if this is no daemon of the cluster, pass has_guards=True",
@@ -106,6 +108,7 @@ class JudgedStep(Restartable):
         return judged
 
     def plan_ahead_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan before a watched file is written, so that a refusal comes first; None if no such write is pending."""
         # A setting that is left behind by a refusal would take effect at the daemon's next crash.
         if ANYTHING in pending or pending.isdisjoint(self.activates):
             return None
@@ -135,6 +138,7 @@ class JudgedStep(Restartable):
         return self.step
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
+        """Return the reading of `step`, merged with that of the judge, whose details get the prefix `judge_`."""
         own = self._daemon.read_daemon(host)
         judge = as_daemon(self.judge)
         if judge is None:
@@ -144,12 +148,13 @@ class JudgedStep(Restartable):
         return replace(judged, instance=own.instance, settings=(*own.settings, *judged.settings), details=details)
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
+        """Return the rollback of `step` with the judge's gates, and keep the judge's rollback in `_judged`."""
         judge = as_daemon(self.judge)
         if judge is None:
             raise StepFailed(f"the guards of '{self.label}' are unknown", "plan the daemon's chapter")
         details = {name.removeprefix(_OF_JUDGE): text for name, text in former.details.items() if _OF_JUDGE in name}
         self._judged = replace(judge.plan_rollback(host, replace(former, details=details)), is_rollback=True)
-        return _with_gates_of(self._judged, self._daemon.plan_rollback(host, former))
+        return _copy_gates(self._judged, self._daemon.plan_rollback(host, former))
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:
         daemons = filter(None, map(as_daemon, (self.step, self.judge)))
@@ -172,14 +177,14 @@ def _is_harmless(change: Change) -> bool:
     return bool(change.actions) and _HARMLESS.issuperset(change.actions)
 
 
-def _covers(judged: Change, change: Change) -> bool:
+def _are_guards_sufficient(judged: Change, change: Change) -> bool:
     """Return whether the guards of `judged` are enough for `change`. Those of a start do not allow a stop."""
     if judged.kept:
         return False
     return interrupts(judged) or not interrupts(change)
 
 
-def _with_gates_of(judged: Change, change: Change) -> Change:
+def _copy_gates(judged: Change, change: Change) -> Change:
     consequence = judged.consequence
     for gate in judged.gates:
         change = change.with_gate(gate, consequence)
