@@ -1,4 +1,4 @@
-"""The facts of a host that may be in trouble: a program or a host that hangs is waited for only once."""
+"""Read the facts of a host that may be in trouble, waiting only once for a host or program that hangs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class AilingHost(HostFacts):
-    """A reading that all rules share. `source` fetches its facts."""
+    """The facts of one host, cached and shared by all rules. `source` fetches them."""
 
     def __init__(self, source: HostFacts) -> None:
         super().__init__(source._fetch, source.name)
@@ -28,6 +28,7 @@ class AilingHost(HostFacts):
         self._no_access: Unknown | None = None
 
     def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
+        """Return the answer for a fact, and record in the running rule's `Contacts` whether the host gave one."""
         self.load([fact])
         answer = self._answers[fact]
         if isinstance(answer, Unknown):
@@ -39,10 +40,10 @@ class AilingHost(HostFacts):
 
     def load(self, facts: Iterable[AnyFact]) -> None:
         if new := [fact for fact in facts if fact not in self._answers]:
-            read_or_defer(self._read, new)
+            read_or_defer(self._fetch_facts, new)
 
-    def _read(self, facts: Sequence[AnyFact]) -> None:
-        """Fetch facts. A program that has not answered yet gets one request first, because each can hang."""
+    def _fetch_facts(self, facts: Sequence[AnyFact]) -> None:
+        """Fetch and cache facts. An untried program gets a single request first, because each request can hang."""
         with self._turn:
             first = {fact.program: fact for fact in reversed(facts) if fact.program not in self._tried}
             self._fetch_unless_silent([fact for fact in facts if first.get(fact.program, fact) == fact])
@@ -50,6 +51,7 @@ class AilingHost(HostFacts):
             self._fetch_unless_silent(facts)
 
     def _fetch_unless_silent(self, facts: Sequence[AnyFact]) -> None:
+        """Fetch and cache facts, and remember new hangs. A program or host that hung before gives its old answer."""
         asked = []
         for fact in (fact for fact in facts if fact not in self._answers):
             silence = self._hung.get(fact.program, self._no_access)

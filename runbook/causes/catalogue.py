@@ -1,4 +1,4 @@
-"""All rules, and the causes that they can find."""
+"""Collect the rules of all services, and the causes that they can find."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SERVICES = "runbook.services"
 def all_rules() -> tuple[Rule, ...]:
     """Return all rules, those of the lowest area first. A module offers them by name, or in a tuple `RULES`."""
     order = list(Area)
-    return tuple(sorted(dict.fromkeys(_declared()), key=lambda rule: order.index(rule.area)))
+    return tuple(sorted(dict.fromkeys(_find_declared_rules()), key=lambda rule: order.index(rule.area)))
 
 
 def causes_of(areas: Iterable[Area] = Area) -> tuple[KnownCause, ...]:
@@ -32,18 +32,18 @@ def causes_of(areas: Iterable[Area] = Area) -> tuple[KnownCause, ...]:
 
 @cache
 def chapter_guards() -> Mapping[str, ChapterGuard]:
-    """Return what judges an apply that a finding offers, by chapter. A module offers them in a mapping `GUARDS`."""
-    return {chapter: guard for names in _modules() for chapter, guard in names.get("GUARDS", {}).items()}
+    """Return, by chapter, the guard for the applies that findings offer. Modules list theirs in `GUARDS`."""
+    return {chapter: guard for names in _import_rule_modules() for chapter, guard in names.get("GUARDS", {}).items()}
 
 
-def _declared() -> Iterator[Rule]:
-    for names in _modules():
+def _find_declared_rules() -> Iterator[Rule]:
+    for names in _import_rule_modules():
         yield from (value for value in names.values() if isinstance(value, Rule))
         yield from names.get("RULES", ())
 
 
-def _modules() -> Iterator[Mapping[str, Any]]:
-    """Yield the names in each module of rules."""
+def _import_rule_modules() -> Iterator[Mapping[str, Any]]:
+    """Import each module in the services' `rules` packages, and yield its global names."""
     for service in iter_modules(import_module(SERVICES).__path__):
         package = f"{SERVICES}.{service.name}.rules"
         if not service.ispkg or find_spec(package) is None:

@@ -1,4 +1,4 @@
-"""A known cause of trouble: its stable id, its way out, and its source."""
+"""A known cause of trouble: its stable id, its hint, and its source."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class KnownCause:
         the values are quoted, and a list becomes several words. Raises KeyError if a value is missing.
         """
         values = {"host": subject, **values}
-        words = {name: _words(value) for name, value in values.items()}
+        words = {name: _join_for_shell(value) for name, value in values.items()}
         command = (self.command or self.on_host).format_map(words)
         if isinstance(self.command, ApplyCommand):
             command = ApplyCommand(self.command.chapter.format_map(words), self.command.host.format_map(words))
@@ -96,7 +96,7 @@ class KnownCause:
             subject,
             self.cause,
             mask(evidence),
-            _hint(self.hint, values),
+            _fill_in_hint(self.hint, values),
             severity or self.severity,
             id=self.id,
             command=command,
@@ -128,23 +128,23 @@ def logged(lines: Iterable[str], causes: Iterable[KnownCause]) -> Iterator[tuple
             yield cause, mask(matching[-1].strip())[:EVIDENCE]
 
 
-def _hint(template: str, values: Mapping[str, object]) -> str:
+def _fill_in_hint(template: str, values: Mapping[str, object]) -> str:
     """Fill in a hint. Within a command in backticks the values are quoted, unless one is the whole command."""
-    texts = {name: _text(value) for name, value in values.items()}
-    words = {name: _words(value) for name, value in values.items()}
+    texts = {name: _join_with_commas(value) for name, value in values.items()}
+    words = {name: _join_for_shell(value) for name, value in values.items()}
     parts = re.split(r"(`[^`]*`)", template)
     return "".join(part.format_map(words if re.match(r"`[^{]", part) else texts) for part in parts)
 
 
-def _items(value: object) -> list[str]:
+def _list_as_strings(value: object) -> list[str]:
     if isinstance(value, list | tuple):
         return [str(item) for item in value]
     return [str(value)]
 
 
-def _words(value: object) -> str:
-    return shlex.join(_items(value))
+def _join_for_shell(value: object) -> str:
+    return shlex.join(_list_as_strings(value))
 
 
-def _text(value: object) -> str:
-    return ", ".join(_items(value))
+def _join_with_commas(value: object) -> str:
+    return ", ".join(_list_as_strings(value))

@@ -1,4 +1,4 @@
-"""The commands of findings on a host without systemd, such as Ubuntu 14.04. The catalogue is written for systemd."""
+"""Translate the commands of findings, which are written for systemd, for hosts without it, such as Ubuntu 14.04."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ _WITHOUT_SYSTEMD = {
 
 
 def without_systemd(text: str) -> str:
-    """Return a hint or a command with the counterparts of systemd's programs under Upstart."""
+    """Return a hint or a command with systemd's commands replaced by those for Upstart."""
     for pattern, replacement in _WITHOUT_SYSTEMD.items():
         text = re.sub(pattern, replacement, text)
     return text
 
 
 def for_platform(finding: Finding, host: HostFacts) -> Finding:
-    """Return a finding with the commands that its host has. The host is asked only if that makes a difference."""
+    """Return `finding`, translated for Upstart if its host lacks systemd. The host is asked only if it matters."""
     adapted = replace(finding, hint=without_systemd(finding.hint))
     if not finding.offered_chapter:
         adapted = replace(adapted, command=without_systemd(finding.command))

@@ -1,4 +1,4 @@
-"""Rules are written as if each read waited for its answer, but their reads travel together.
+"""Batch the reads of rules, which are written as if each read waited for its answer.
 
 While rules run, a read of something new raises `NotReadYet`. The caller collects these from all rules, reads everything
 at once, and runs the interrupted rules again. So the number of round trips is that of the longest chain of reads.
@@ -45,7 +45,7 @@ def read_or_defer(read: Read, items: Sequence[Hashable]) -> None:
 
 
 def read_together(needs: Iterable[NotReadYet]) -> None:
-    """Read what rules have needed: all sources at the same time, and each with one call."""
+    """Make the reads that interrupted rules asked for: all sources at once, each with one call."""
     by_source: dict[Read, dict[Hashable, None]] = {}
     for need in needs:
         by_source.setdefault(need.read, {}).update(dict.fromkeys(need.items))

@@ -44,7 +44,7 @@ WORKERS_EXAMINED = 16
 
 @dataclass(frozen=True)
 class Diagnosis:
-    """What the rules found.
+    """The findings of the rules, sorted into root causes, their consequences, and risks.
 
     roots: the findings that no other explains, in the order in which to fix them, each with its consequences.
     risks: what has broken nothing yet, the most serious first.
@@ -89,7 +89,7 @@ class Diagnosis:
 
 
 def check_everything(cluster: ClusterReading) -> Diagnosis:
-    """Run all rules, also those that foresee, on all hosts. Raises nothing."""
+    """Run all rules, including those that only find risks, on all hosts. Raises nothing."""
     return run_rules(cluster, all_rules(), [host.name for host in cluster.site.hosts])
 
 
@@ -124,9 +124,9 @@ def find_causes(
 def confirmed_causes(
     site: Site, hosts: Hosts, areas: Collection[Area], names: Collection[str] | None = None
 ) -> Diagnosis:
-    """Like `find_causes`, on the connections of a chapter.
+    """Search `areas` for the cause of a trouble (`find_causes`), over the open connections `hosts`.
 
-    A trouble that kept facts show is searched afresh, unless it is only that of a silent host.
+    If cached facts show a trouble, the search is repeated with fresh ones, unless it only concerns silent hosts.
     """
 
     def search() -> Diagnosis:
@@ -142,7 +142,7 @@ def _blames_only_silent_hosts(diagnosis: Diagnosis) -> bool:
 
 @dataclass
 class _RuleResult:
-    """What a rule has yielded in one place, up to its `error`, and the requests behind that."""
+    """The findings and gauges of one rule on one host or the cluster, up to its `error`, and its requests."""
 
     rule: Rule
     place: str | None
@@ -153,7 +153,7 @@ class _RuleResult:
 
 
 class _Run:
-    """The results of some rules, as far as they have run."""
+    """One run of some rules, with the results so far."""
 
     def __init__(self, cluster: ClusterReading, rules: Sequence[Rule]) -> None:
         self._cluster = cluster
@@ -163,27 +163,28 @@ class _Run:
 
     @property
     def findings(self) -> list[Finding]:
-        """All that the rules have yielded, whether it is proven or not."""
+        """All findings that the rules have yielded, proven or not."""
         return [finding for result in self._results for finding in result.findings]
 
     def examine(self, places: Sequence[str | None]) -> None:
-        """Run the rules for these hosts; None stands for the cluster as a whole."""
+        """Run the rules for these hosts, and add the results to this run. None stands for the whole cluster."""
         self._examined.update(places)
         roles: dict[str | None, set[Role]] = {host.name: set(host.roles) for host in self._cluster.site.hosts}
         roles[None] = set().union(*roles.values())
-        jobs = [(rule, place) for rule in self._rules for place in places if _applies(rule, place, roles[place])]
+        jobs = [(rule, place) for rule in self._rules for place in places if _is_applicable(rule, place, roles[place])]
         results: dict[tuple[Rule, str | None], _RuleResult] = {}
         while pending := [job for job in jobs if job not in results]:
             needs = []
             for job in pending:
                 try:
-                    results[job] = self._judged(*job)
+                    results[job] = self._run_rule(*job)
                 except NotReadYet as need:
                     needs.append(need)
             read_together(needs)
         self._results += (results[job] for job in jobs)
 
-    def _judged(self, rule: Rule, place: str | None) -> _RuleResult:
+    def _run_rule(self, rule: Rule, place: str | None) -> _RuleResult:
+        """Run one rule for a host or (None) the cluster, and return its result. Raises only NotReadYet."""
         with deferred(), noting() as contacts:
             result = _RuleResult(rule, place, contacts)
             try:
@@ -191,11 +192,11 @@ class _Run:
                 follows_finding = False
                 for item in rule.function(self._cluster, *hosts):
                     if isinstance(item, Finding):
-                        result.findings.append(_unless_refused(self._cluster, item))
+                        result.findings.append(_drop_refused_apply(self._cluster, item))
                     else:
                         result.gauges.append(item)
                         if follows_finding and item.severity == result.findings[-1].severity:
-                            result.findings[-1] = _with_gauge(result.findings[-1], item)
+                            result.findings[-1] = _attach_gauge(result.findings[-1], item)
                     follows_finding = isinstance(item, Finding)
             except Exception as error:  # noqa: BLE001 - a broken cluster gives odd answers; the other rules still help
                 result.error = error
@@ -203,13 +204,14 @@ class _Run:
         return result
 
     def diagnosis(self) -> Diagnosis:
+        """Return the results as a diagnosis: drop unproven findings, and sort the rest into roots and risks."""
         contacts = Contacts()
         for result in self._results:
             contacts.add(result.contacts)
-        yielded = [item for result in self._results for item in self._placed(result)]
+        yielded = [item for result in self._results for item in self._classify_findings(result)]
         doubts = Doubts(contacts, yielded)
         proven = [item.placed for item in yielded if doubts.allows(item)]
-        consequences = with_consequences([*proven, *doubts.silent_services(), *self._not_examined(doubts)])
+        consequences = with_consequences([*proven, *doubts.silent_services(), *self._report_failed_rules(doubts)])
         site = self._cluster.site
         roots: dict[Finding, tuple[Finding, ...]] = {for_site(finding, site): () for finding in doubts.failed_access()}
         # A silent service may follow from a cause that was seen. It comes after those, and before other symptoms.
@@ -222,7 +224,7 @@ class _Run:
             roots,
             risks=tuple(dict.fromkeys(root.finding for root in consequences if root.kind is Kind.RISK)),
             has_cause=any(root.kind < Kind.SYMPTOM for root in consequences),
-            ruled_out=self._ruled_out(contacts),
+            ruled_out=self._list_ruled_out(contacts),
             skipped=tuple(host.name for host in site.hosts if host.name not in self._examined),
             gauges=tuple(gauge for result in self._results for gauge in result.gauges),
             without_login=tuple(sorted(doubts.without_login)),
@@ -234,7 +236,8 @@ class _Run:
             ),
         )
 
-    def _placed(self, result: _RuleResult) -> Iterator[RuleFinding]:
+    def _classify_findings(self, result: _RuleResult) -> Iterator[RuleFinding]:
+        """Yield each finding of a result with its area, kind and basis, and commands fit for the site and host."""
         causes = {cause.id: cause for cause in result.rule.causes}
         for finding in result.findings:
             cause = causes[finding.id]
@@ -244,7 +247,7 @@ class _Run:
             placed = PlacedFinding(filled, result.rule.area, cause.kind, cause.is_planned, cause.follows)
             yield RuleFinding(placed, cause.basis, result.contacts)
 
-    def _ruled_out(self, contacts: Contacts) -> dict[Area, tuple[str, ...]]:
+    def _list_ruled_out(self, contacts: Contacts) -> dict[Area, tuple[str, ...]]:
         """Return the titles of the rules that got all their answers, and found nothing."""
         if contacts.gaps and not contacts.answered:
             return {}
@@ -258,14 +261,14 @@ class _Run:
                 ruled_out[rule.area] = (*ruled_out.get(rule.area, ()), rule.title)
         return ruled_out
 
-    def _not_examined(self, doubts: Doubts) -> list[PlacedFinding]:
-        """Return one finding for each place and reason, in the highest area that it has affected."""
+    def _report_failed_rules(self, doubts: Doubts) -> list[PlacedFinding]:
+        """Return one finding per place and reason for which rules failed, in the highest affected area."""
         merged: dict[tuple[str, str, str], tuple[Area, list[str]]] = {}
         for result in self._results:
             error, rule = result.error, result.rule
             if error is None or isinstance(error, CannotTell) or doubts.covers(error, result.contacts):
                 continue
-            key = (result.place or "", *_reason(error))
+            key = (result.place or "", *_describe_rule_error(error))
             _, earlier = merged.get(key, (rule.area, []))
             merged[key] = rule.area, [*earlier, rule.title]
         placed = []
@@ -301,26 +304,26 @@ def for_site(finding: Finding, site: Site) -> Finding:
     return replace(finding, hint=filled(finding.hint), command=command)
 
 
-def _with_gauge(finding: Finding, gauge: Gauge) -> Finding:
+def _attach_gauge(finding: Finding, gauge: Gauge) -> Finding:
     """Return a finding with the item and the measure of the gauge that its rule has yielded right after it."""
     if finding.items or finding.measure is not None:
         return finding
     return replace(finding, items=(gauge.name,), measure=min(gauge.share, 1e9))  # JSON has no infinity
 
 
-def _unless_refused(cluster: ClusterReading, finding: Finding) -> Finding:
-    """Let the guard of a chapter judge an apply that a finding offers, whichever rule has yielded it."""
+def _drop_refused_apply(cluster: ClusterReading, finding: Finding) -> Finding:
+    """Return `finding`; without its apply command if the guard of that chapter would refuse it."""
     offer = finding.command
     if not isinstance(offer, ApplyCommand) or offer.chapter not in chapter_guards():
         return finding
     return chapter_guards()[offer.chapter](cluster, finding, offer.host or finding.subject, bool(offer.host))
 
 
-def _applies(rule: Rule, place: str | None, roles: Collection[Role]) -> bool:
+def _is_applicable(rule: Rule, place: str | None, roles: Collection[Role]) -> bool:
     return rule.is_for_each_host == (place is not None) and ROLE[rule.area] in (None, *roles)
 
 
-def _reason(error: Exception) -> tuple[str, str]:
+def _describe_rule_error(error: Exception) -> tuple[str, str]:
     """Return why a rule has no result, and a hint."""
     if isinstance(error, RunbookError):
         return error.message, error.hint or "repair that, then run this again"

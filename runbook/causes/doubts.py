@@ -1,4 +1,4 @@
-"""What could not be asked proves nothing: which findings fall with a gap, and which gaps are reported instead."""
+"""Decide which findings are unproven because a request got no answer (a *gap*), and which gaps to report instead."""
 
 from __future__ import annotations
 
@@ -34,14 +34,15 @@ class RuleFinding:
 
 
 class Doubts:
-    """The gaps of all rules that have run. A gap is open unless something that was seen accounts for it."""
+    """The unanswered requests (gaps) of all rules that have run. A gap is *open* if no observed fault explains it."""
 
     def __init__(self, contacts: Contacts, findings: Sequence[RuleFinding]) -> None:
+        """Work out which hosts are dead, which faults were observed, and which gaps remain open."""
         self._heard = {host for _, host in contacts.answered}
         self._logged_in = {host for area, host in contacts.answered if area is Area.HOST}
         self._failed_logins = {gap.host: gap.obstacle for gap in contacts.gaps if gap.area is Area.HOST and gap.host}
         silent = {item.placed.finding.subject for item in findings if item.basis is Basis.SILENCE}
-        self._dead = silent - self._heard if self._is_silence_telling() else set()
+        self._dead = silent - self._heard if self._does_silence_prove_outage() else set()
         faults = [item.placed for item in findings if _is_seen_fault(item)]
         self._troubled = {(fault.area, fault.finding.subject) for fault in faults}
         self._broken = {(fault.area, fault.finding.subject) for fault in faults if fault.kind is Kind.ROOT}
@@ -57,14 +58,14 @@ class Doubts:
         finding, area, kind = item.placed.finding, item.placed.area, item.placed.kind
         if item.basis is Basis.SILENCE:
             return finding.subject in self._dead
-        if any(_restates(item.placed, gap) for gap in item.contacts.gaps & self._open):
+        if any(_only_restates_gap(item.placed, gap) for gap in item.contacts.gaps & self._open):
             return False
         if finding.subject or item.basis is Basis.ANSWER or kind in (Kind.ROOT, Kind.RISK):
             return True
         return all(self._is_down(gap) for gap in item.contacts.gaps if gap.area is area)
 
     def covers(self, error: Exception, contacts: Contacts) -> bool:
-        """Return whether the error of a rule follows from a gap that is reported, or from a dead host."""
+        """Return whether a rule's error needs no finding, because a reported gap or a dead host explains it."""
         if not isinstance(error, RunbookError):
             return False
         gaps = [gap for gap in contacts.gaps if gap in self._open or gap.host in self._dead]
@@ -75,24 +76,28 @@ class Doubts:
         return any(gap.message == error.message for gap in gaps)
 
     def failed_access(self) -> list[Finding]:
-        """Return a finding for each thing to repair on the way from this machine, SSH first."""
+        """Return one finding per hint for failed logins, tunnels and credentials, SSH first."""
         by_hint: dict[str, list[Gap]] = {}
-        for gap in filter(_is_on_the_way, self._sorted()):
+        for gap in filter(_is_access_failure, self._sort_open_gaps()):
             by_hint.setdefault(gap.hint, []).append(gap)
-        return [_finding(gaps) for gaps in by_hint.values()]
+        return [_build_no_access_finding(gaps) for gaps in by_hint.values()]
 
     def silent_services(self) -> Iterator[PlacedFinding]:
         """Yield a finding for each service with silent daemons, unless SSH to their host fails in the same way."""
-        silent = [gap for gap in self._sorted() if not _is_on_the_way(gap) and not self._is_like_login(gap)]
+        silent = [
+            gap for gap in self._sort_open_gaps() if not _is_access_failure(gap) and not self._fails_like_login(gap)
+        ]
         for area in Area:
             if gaps := [gap for gap in silent if gap.area is area]:
-                yield PlacedFinding(_finding([_without_start(gap) for gap in gaps]), area, NO_ACCESS.kind)
+                yield PlacedFinding(
+                    _build_no_access_finding([_drop_advice_to_start(gap) for gap in gaps]), area, NO_ACCESS.kind
+                )
 
-    def _sorted(self) -> list[Gap]:
+    def _sort_open_gaps(self) -> list[Gap]:
         return sorted(self._open, key=lambda gap: (not gap.host, list(Area).index(gap.area), gap.host, gap.message))
 
-    def _is_silence_telling(self) -> bool:
-        """If several hosts were tried and all are silent, it is rather this machine that is cut off."""
+    def _does_silence_prove_outage(self) -> bool:
+        """Return False if several hosts were tried and all are silent: then this machine is probably cut off."""
         if self._logged_in or len(self._failed_logins) <= 1:
             return True
         return set(self._failed_logins.values()) != {Obstacle.SILENCE}
@@ -101,10 +106,11 @@ class Doubts:
         """Return whether neither a login nor any daemon of a host has answered."""
         return host not in self._heard and host in self._failed_logins
 
-    def _is_like_login(self, gap: Gap) -> bool:
+    def _fails_like_login(self, gap: Gap) -> bool:
         return self._is_cut_off(gap.host) and self._failed_logins[gap.host] is gap.obstacle
 
     def _is_open(self, gap: Gap) -> bool:
+        """Return whether a gap must be reported, because neither a dead host nor an observed fault explains it."""
         if gap.area is Area.HOST:
             return gap.host not in self._dead
         if self._is_down(gap):
@@ -127,28 +133,28 @@ def _is_seen_fault(item: RuleFinding) -> bool:
     return is_cause and item.placed.finding.severity is Severity.PROBLEM
 
 
-def _is_on_the_way(gap: Gap) -> bool:
+def _is_access_failure(gap: Gap) -> bool:
     return gap.area is Area.HOST or gap.obstacle is Obstacle.BARRED
 
 
-def _restates(placed: PlacedFinding, gap: Gap) -> bool:
+def _only_restates_gap(placed: PlacedFinding, gap: Gap) -> bool:
     """Return whether a finding only presents a failed request as a trouble of the cluster."""
-    if placed.kind is not Kind.SYMPTOM and not _is_on_the_way(gap):
+    if placed.kind is not Kind.SYMPTOM and not _is_access_failure(gap):
         return False
     return mask(gap.message) in placed.finding.evidence
 
 
-def _without_start(gap: Gap) -> Gap:
-    """The error for a closed port advises a start, but this daemon may run."""
+def _drop_advice_to_start(gap: Gap) -> Gap:
+    """Return `gap` with a hint that advises no start unless it is a silence: the daemon may be running."""
     if gap.obstacle is Obstacle.SILENCE:
         return gap
     return replace(gap, hint="check on the host whether it runs: a firewall can reject connections in the same way")
 
 
-def _finding(gaps: Sequence[Gap]) -> Finding:
-    """Return one finding for gaps that have the same way out."""
+def _build_no_access_finding(gaps: Sequence[Gap]) -> Finding:
+    """Return one finding for gaps that share a hint."""
     hosts = list(dict.fromkeys(gap.host for gap in gaps if gap.host))
-    targets = dict.fromkeys(_target(gap) for gap in gaps if gap.host)
+    targets = dict.fromkeys(_name_target(gap) for gap in gaps if gap.host)
     cause = NO_ACCESS.cause
     if targets:
         cause += f" ({', '.join(targets)})"
@@ -162,5 +168,5 @@ def _finding(gaps: Sequence[Gap]) -> Finding:
     return replace(finding, cause=cause)
 
 
-def _target(gap: Gap) -> str:
+def _name_target(gap: Gap) -> str:
     return "SSH" if gap.area is Area.HOST else gap.area

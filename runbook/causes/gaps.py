@@ -1,4 +1,4 @@
-"""What a rule could not ask. The reading notes it while the rule runs, even if the rule handles the error itself."""
+"""Record which requests of a rule got no answer (*gaps*), even if the rule handles the error itself."""
 
 from __future__ import annotations
 
@@ -51,13 +51,13 @@ class Gap:
 
     @classmethod
     def of(cls, area: Area, host: str, obstacle: Obstacle, error: RunbookError) -> Gap:
-        """Return the gap that an error has left."""
+        """Return the gap for a request that failed with `error`."""
         return cls(area, host, obstacle, error.message, error.hint or "repair that, then run this again")
 
 
 @dataclass
 class Contacts:
-    """The requests behind one result.
+    """The answered and the unanswered requests on which one result rests.
 
     `answered`: the area and the host of each that got an answer. `is_complete`: none has failed, in any way.
     """
@@ -67,7 +67,7 @@ class Contacts:
     is_complete: bool = True
 
     def add(self, other: Contacts) -> None:
-        """Include the requests behind another result."""
+        """Merge the requests of `other` into these."""
         self.gaps |= other.gaps
         self.answered |= other.answered
         self.is_complete &= other.is_complete
@@ -84,7 +84,7 @@ def current_contacts() -> Contacts:
 
 @contextmanager
 def noting() -> Iterator[Contacts]:
-    """Collect the requests of this thread."""
+    """Within the block, record this thread's requests in a new `Contacts`, which is yielded."""
     outer = getattr(_state, "contacts", None)
     _state.contacts = Contacts()
     try:
@@ -94,7 +94,7 @@ def noting() -> Iterator[Contacts]:
 
 
 def note(area: Area, host: str, answer: object, obstacle: Obstacle | None = None) -> None:
-    """Note the answer of one daemon, or its error. A question whose result can hold errors calls this for each daemon.
+    """Record a daemon's answer or error in `current_contacts`. A question that returns errors calls this for each.
 
     `obstacle`: for a caller that knows more than the error shows.
     """
@@ -108,7 +108,7 @@ def note(area: Area, host: str, answer: object, obstacle: Obstacle | None = None
 
 
 def note_failure(error: Exception) -> None:
-    """Note the error with which a question or a rule has ended."""
+    """Mark `current_contacts` incomplete after a rule or question raised; add a gap if access was denied."""
     contacts = current_contacts()
     contacts.is_complete = False
     if not isinstance(error, RunbookError) or any(gap.message == error.message for gap in contacts.gaps):
@@ -122,7 +122,7 @@ def obstacle_of(error: RunbookError) -> Obstacle | None:
     if isinstance(error, SecretError | BecomeFailed | CredentialsRefused | AccessDenied) or failed_tunnel(error):
         return Obstacle.BARRED
     if isinstance(error, HostUnreachable):
-        return _obstacle_of_login(error)
+        return _classify_login_error(error)
     if getattr(getattr(error, "answer", None), "status", None) in (401, 403, 407):
         return Obstacle.BARRED
     if not isinstance(error, EndpointUnreachable | EndpointTimeout | ConnectionCut):
@@ -130,7 +130,8 @@ def obstacle_of(error: RunbookError) -> Obstacle | None:
     return Obstacle.CLOSED_PORT if presence_of(error) is Presence.ABSENT else Obstacle.SILENCE
 
 
-def _obstacle_of_login(error: HostUnreachable) -> Obstacle:
+def _classify_login_error(error: HostUnreachable) -> Obstacle:
+    """Return the obstacle for a failed SSH login: a closed port, silence, or else BARRED."""
     from runbook.remote.ssh.connection import is_closed_port  # paramiko is slow to import
 
     if error.is_of_gateway:

@@ -28,7 +28,7 @@ PATIENCE = 5.0
 
 
 class ClusterReading:
-    """What rules know of a cluster. Nothing is read before a rule or a caller needs it.
+    """The cached facts and answers of a cluster. Nothing is read before a rule or a caller needs it.
 
     hosts: open connections to use, of any selection of the site's hosts: rules ask the others too. Without them, the
         reading opens its own, and closes them at the end of `with`.
@@ -83,7 +83,7 @@ class ClusterReading:
             return self._facts[name]
 
     def answer(self, ask: Callable[..., T], *arguments: Hashable) -> T:
-        """Return what `ask` returns for this reading, or raise what it raises. It is called only once."""
+        """Return the result of `ask(self, *arguments)`, or raise its error. It is called once, and then cached."""
         with self._turn:
             answer: _Answer[T] = self._answers.setdefault((ask, *arguments), _Answer(lambda: ask(self, *arguments)))
         return answer.get()
@@ -114,14 +114,16 @@ class _Answer(Generic[T]):
         self._value: T
 
     def get(self) -> T:
+        """Return the result or raise the error, making the call first if needed. Adds its requests to the rule's."""
         if not self._is_known:
-            read_or_defer(self._read, ())
+            read_or_defer(self._call_once, ())
         current_contacts().add(self._contacts)
         if self._error is not None:
             raise self._error
         return self._value
 
-    def _read(self, _: Sequence[Any]) -> None:
+    def _call_once(self, _: Sequence[Any]) -> None:
+        """Make the call unless it was made, and store its result or error and its requests."""
         with self._turn:
             if self._is_known:
                 return

@@ -1,4 +1,4 @@
-"""Which findings explain which: the root of a trouble comes before its consequences."""
+"""Sort findings into root causes and the consequences that they explain."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class PlacedFinding:
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Sorts the findings that explain most to the front."""
+        """The sort key that puts the findings which explain most first: kind, urgency, area."""
         return self.kind, _URGENCY.index(self.finding.severity), list(Area).index(self.area)
 
     def explains(self, other: PlacedFinding) -> bool:
@@ -50,13 +50,13 @@ def with_consequences(placed: Sequence[PlacedFinding]) -> dict[PlacedFinding, li
 
     A consequence of several roots is listed under each.
     """
-    ranked = _ranked(list(dict.fromkeys(placed)))
+    ranked = _sort_by_rank(list(dict.fromkeys(placed)))
     by_subject = defaultdict(list)
     by_area = defaultdict(list)
     for item in ranked:
         by_subject[item.finding.subject].append(item)
         by_area[item.area].append(item)
-    explaining = {item: list(_explaining(item, by_subject, by_area)) for item in ranked}
+    explaining = {item: list(_find_explanations(item, by_subject, by_area)) for item in ranked}
     consequences: dict[PlacedFinding, list[PlacedFinding]] = {item: [] for item in ranked if not explaining[item]}
     roots: dict[PlacedFinding, set[PlacedFinding]] = {}
     # Only a lower area, or an earlier kind in the same area, explains: in this order its roots are known already.
@@ -67,7 +67,7 @@ def with_consequences(placed: Sequence[PlacedFinding]) -> dict[PlacedFinding, li
     return consequences
 
 
-def _ranked(placed: Sequence[PlacedFinding]) -> list[PlacedFinding]:
+def _sort_by_rank(placed: Sequence[PlacedFinding]) -> list[PlacedFinding]:
     """Sort by rank. Of equally urgent risks the rarer comes first: one that all hosts share must not hide it."""
     counts = Counter((item.area, item.finding.id) for item in placed)
 
@@ -79,9 +79,10 @@ def _ranked(placed: Sequence[PlacedFinding]) -> list[PlacedFinding]:
     return sorted(placed, key=place)
 
 
-def _explaining(
+def _find_explanations(
     item: PlacedFinding, by_subject: Mapping[str, list[PlacedFinding]], by_area: Mapping[Area, list[PlacedFinding]]
 ) -> Iterator[PlacedFinding]:
+    """Yield the findings that may explain `item`: about the cluster, its hosts, or the area that it follows."""
     if item.follows:
         yield from (other for other in by_area.get(item.follows, ()) if other.explains(item))
     for subject in dict.fromkeys(("", item.finding.subject, *item.finding.involves)):

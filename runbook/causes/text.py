@@ -47,7 +47,7 @@ def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
 
 
 def ruled_out(diagnosis: Diagnosis) -> Iterator[str]:
-    """Yield what was examined without a finding, and on which hosts that does not hold."""
+    """Yield the lines that list the rules that found nothing, and the hosts that were not examined."""
     if diagnosis.ruled_out:
         yield "No known cause was found. Ruled out:"
     else:

@@ -166,10 +166,10 @@ class SimulatedSite:
         patch.setattr(replay._ReplayedKazoo, "get_acls", lambda *_: (OPEN_ACL_UNSAFE, None), raising=False)
         patch.setattr(backups, "rebuildable", lambda *_: {"node1": ["ZooKeeper's jar"]})  # rpm was not recorded
         patch.setattr(proofs, "datetime", SimpleNamespace(now=lambda _: self.check.now))
-        self._list_gaps = diagnosis._Run._not_examined
-        patch.setattr(diagnosis._Run, "_not_examined", lambda *arguments: self._list_real_gaps(*arguments))
-        self._judge, self._find_directories = diagnosis._Run._judged, disks.written_directories
-        patch.setattr(diagnosis._Run, "_judged", lambda *arguments: self._judge_once(*arguments))
+        self._list_gaps = diagnosis._Run._report_failed_rules
+        patch.setattr(diagnosis._Run, "_report_failed_rules", lambda *arguments: self._list_real_gaps(*arguments))
+        self._judge, self._find_directories = diagnosis._Run._run_rule, disks.written_directories
+        patch.setattr(diagnosis._Run, "_run_rule", lambda *arguments: self._judge_once(*arguments))
         patch.setattr(disks, "written_directories", self._find_directories_once)
 
     @property
