@@ -116,7 +116,7 @@ def _any_znode(patch: pytest.MonkeyPatch) -> None:
 
 
 def _only_the_own_process(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(znodes, "_judged", lambda site, flags, moves=False: None)
+    patch.setattr(znodes, "_find_first_refusal", lambda site, flags, moves=False: None)
 
 
 def _no_exclusion(patch: pytest.MonkeyPatch) -> None:

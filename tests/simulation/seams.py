@@ -249,10 +249,10 @@ def _request(endpoint: http.Endpoint, method: str, path: str, **options: Any) ->
     except OSError as cause:
         error = _LIBRARY_ERRORS[type(cause)]()
         error.__cause__ = cause
-        raise endpoint._named_error(error, url, endpoint.timeouts.read) from error
+        raise endpoint._convert_error(error, url, endpoint.timeouts.read) from error
     answer = http.Answer(url, status, {"location": content} if status == 307 else {}, msgspec.json.encode(content))
     if status not in options.get("expect", http.SUCCESS):
-        endpoint._refuse(answer, method)
+        endpoint._raise_for_status(answer, method)
     return answer
 
 

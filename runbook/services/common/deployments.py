@@ -37,7 +37,7 @@ def instance_url(site: Site, host: HostParameters) -> str:
 
 
 def before_interruption(site: Site, change: Change) -> Sequence[Precondition]:
-    """Return what must hold before `change` of a member of ZooKeeper, a master or Marathon; nothing for a start.
+    """Return the precondition that no deployment runs, if `change` interrupts a daemon of a site with Marathon.
 
     A rollback does not wait either: its daemon is unwell, which may be the reason why a deployment cannot end.
     """
@@ -49,7 +49,7 @@ def before_interruption(site: Site, change: Change) -> Sequence[Precondition]:
 def none_runs(site: Site) -> CheckOutcome:
     """Check that Marathon lists no deployment, has no leader, or refuses connections. Raises SecretError."""
     routes.use(site)
-    outcomes = run_concurrently(lambda host: _ask(site, host), site.having("marathon"))
+    outcomes = run_concurrently(lambda host: _check_instance(site, host), site.having("marathon"))
     listed = [outcome for outcome in outcomes if outcome.evaluated and outcome not in (_NO_LEADER, _DOWN)]
     if listed:
         return min(listed, key=lambda outcome: outcome.holds)
@@ -58,18 +58,21 @@ def none_runs(site: Site) -> CheckOutcome:
     return next((outcome for outcome in outcomes if not outcome.evaluated), _DOWN)
 
 
-def _ask(site: Site, host: HostParameters) -> CheckOutcome:
+def _check_instance(site: Site, host: HostParameters) -> CheckOutcome:
+    """Check that the Marathon on `host` lists no deployment; not evaluated if it gives no usable answer."""
     url, protection = instance_url(site, host), Protection.of_marathon(site)
     try:
         with protection.endpoint(url, name=f"marathon on {host.name}", timeouts=_TIMEOUTS) as endpoint:
             answer = endpoint.request("GET", "/v2/deployments", expect=range(200, 600))
     except ServiceError as error:
-        return _DOWN if presence_of(error) is Presence.ABSENT else _unknown(error.message).blaming(host.name)
+        return (
+            _DOWN if presence_of(error) is Presence.ABSENT else _build_unknown_outcome(error.message).blaming(host.name)
+        )
     if "could not determine the current leader" in answer.text.lower():
         return _NO_LEADER
     deployments = answer.json_or_none()
     if answer.status != 200 or not isinstance(deployments, list):
-        return _unknown(f"marathon on {host.name} answered {answer.status} {answer.excerpt()}")
+        return _build_unknown_outcome(f"marathon on {host.name} answered {answer.status} {answer.excerpt()}")
     if not deployments:
         return CheckOutcome(True, "Marathon lists none")
     running = [f"{item['id']} of {', '.join(item.get('affectedApps') or ['no app'])}" for item in deployments]
@@ -80,6 +83,6 @@ def _ask(site: Site, host: HostParameters) -> CheckOutcome:
     return CheckOutcome(False, f"running: {first(running, 5)}", hint=hint)
 
 
-def _unknown(reason: str) -> CheckOutcome:
+def _build_unknown_outcome(reason: str) -> CheckOutcome:
     hint = "check the network and marathon.credentials; if Marathon hangs, run systemctl stop marathon on its hosts"
     return CheckOutcome(False, f"could not list the deployments: {reason}", hint=hint, evaluated=False)

@@ -1,4 +1,4 @@
-"""Checks that kill, deploy or push run once for a configuration, or on request.
+"""Drills: checks that kill, deploy or push, and so run only once for a configuration, or on request.
 
 The result of such a drill stays in a file on hosts of the cluster, so every workstation finds it. The configuration
 consists of parameters, never of the current state: a plan and its apply then agree on whether the drill is due.
@@ -43,10 +43,10 @@ class DrillNote(BaseModel):
 
 @dataclass(frozen=True)
 class RememberedDrill:
-    """The drill that checks `claim`, whose note is kept on `hosts`.
+    """The drill that checks `claim`, whose last result is saved on `hosts`.
 
     configuration: the parameters that the drill depends on and that its own chapter applies, as JSON values.
-    again: it was requested, whatever the note contains.
+    again: it was requested, whatever the saved result is.
     """
 
     hosts: Hosts
@@ -78,13 +78,13 @@ class RememberedDrill:
         return ""
 
     def conduct(self, perform: Callable[[], CheckResult]) -> CheckResult:
-        """Call `perform`, and note its result. If it raises, as a failed check of an apply does, the drill stays due.
+        """Run the drill (`perform`), and save its result on the hosts. If it raises, the drill stays due.
 
-        Raises StepFailed and HostUnreachable, before the drill, if an earlier note cannot be removed.
+        Raises StepFailed and HostUnreachable, before the drill, if an earlier result cannot be removed.
         """
         require_fresh_facts()
         if any(text is not None for text in self._texts.values()):
-            self._forget()
+            self._delete_saved_result()
         result = perform()
         note = DrillNote(
             claim=self.claim,
@@ -93,22 +93,22 @@ class RememberedDrill:
             passed=result.holds,
             obstacle="" if result.holds else result.outcome.text,
         )
-        self._write(note)
+        self._save_result(note)
         return result
 
-    def _forget(self) -> None:
-        for host, output in self._change(f"rm -f {quote(self._path)}").items():
+    def _delete_saved_result(self) -> None:
+        for host, output in self._run_on_managed_hosts(f"rm -f {quote(self._path)}").items():
             if not output.ok:
                 raise output.error or StepFailed(f"{host}: could not remove the note of the drill: {output.failure()}")
 
-    def _write(self, note: DrillNote) -> None:
+    def _save_result(self, note: DrillNote) -> None:
         content = heredoc(note.model_dump_json().encode())
         script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
-        for host, output in self._change(script).items():
+        for host, output in self._run_on_managed_hosts(script).items():
             if not output.ok:
                 emit_note(Note.warning(f"{host}: could not note the drill, so it may run again: {output.failure()}"))
 
-    def _change(self, script: str) -> dict[str, Output]:
+    def _run_on_managed_hosts(self, script: str) -> dict[str, Output]:
         label = f"note of the drill '{self.claim}'"
         for host in self.hosts.managed():
             begin_change(host.name, label)
@@ -116,8 +116,8 @@ class RememberedDrill:
 
     @property
     def _note(self) -> DrillNote | None:
-        """The note for this configuration. That of one host is enough: another may be new."""
-        notes = (_parsed(text) for text in self._texts.values() if isinstance(text, str))
+        """The saved result for this configuration. One host's copy is enough: another host may be new."""
+        notes = (_parse_note(text) for text in self._texts.values() if isinstance(text, str))
         return next((note for note in notes if note and note.configuration == self._digest), None)
 
     @cached_property
@@ -134,7 +134,7 @@ class RememberedDrill:
 
 
 def why_off(site: Site, is_requested: bool) -> str:
-    """Return why the checks of drills do not apply to this run; an empty text if they do."""
+    """Return why drills are switched off for this run; an empty text if they are on."""
     if site.improvements.drills or is_requested:
         return ""
     return "improvements.drills is false; an apply with --active-checks runs the drill"
@@ -152,7 +152,7 @@ def value_in_use(site: Site, name: str) -> object:
     return values[0] if len(values) == 1 else sorted(values, key=str)
 
 
-def _parsed(text: str) -> DrillNote | None:
+def _parse_note(text: str) -> DrillNote | None:
     try:
         return DrillNote.model_validate_json(text)
     except ValidationError:  # half written, or of another format

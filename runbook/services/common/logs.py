@@ -1,4 +1,4 @@
-"""The logs of mesos-master, mesos-slave and Marathon on their hosts (document 2.2.7, 3.2 and 4.2).
+"""The logs of mesos-master, mesos-slave and Marathon on their hosts (2016 guide: 2.2.7, 3.2 and 4.2).
 
 Mesos writes a new file at each start, `mesos-master.HOST.USER.log.INFO.DATE.PID`, and links `mesos-master.INFO` (and
 WARNING, ERROR) to the newest. Everything also passes through `logger` to syslog, which keeps one file per program.
@@ -37,7 +37,7 @@ _KEPT = 3600.0
 _JOURNAL_LINES = 5000
 
 
-def _path_on(host: HostFacts, directory: LogDirectory) -> str:
+def _resolve_log_directory(host: HostFacts, directory: LogDirectory) -> str:
     return directory if isinstance(directory, str) else directory.on(host)[0]
 
 
@@ -66,7 +66,7 @@ def _lacks_log_dir(host: HostFacts, directory: LogDirectory) -> bool:
     return bool(running) and "log_dir" not in running
 
 
-def _age(host: HostFacts, directory: LogDirectory) -> float:
+def _measure_uptime(host: HostFacts, directory: LogDirectory) -> float:
     """Return the seconds for which a daemon has run; 0 if it does not. Raises FactUnknown."""
     daemon = None if isinstance(directory, str) else Flags.read(directory.source, host).launch.process
     process = host.value(Process(daemon.pid)) if daemon else None
@@ -79,7 +79,9 @@ def _age(host: HostFacts, directory: LogDirectory) -> float:
 def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     """Return a table of a program's log links on each host: the file that each points to, its size and last change."""
     rows: list[tuple[str, ...]] = []
-    for host, files in hosts.examine(lambda host: list(_links(host, _path_on(host, directory), program))).items():
+    for host, files in hosts.examine(
+        lambda host: list(_list_link_rows(host, _resolve_log_directory(host, directory), program))
+    ).items():
         if isinstance(files, Unknown):
             rows.append((host, "", "", Cell(str(files), None, TIME), ""))
         else:
@@ -91,7 +93,7 @@ def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     return Table(frame, caption, hidden=("problem",))
 
 
-def _links(host: HostFacts, directory: str, program: str) -> Iterator[tuple[str, ...]]:
+def _list_link_rows(host: HostFacts, directory: str, program: str) -> Iterator[tuple[str, ...]]:
     paths = [f"{directory}/{program}.{level}" for level in _LEVELS]
     host.load([*map(PathStatus, paths), *map(LinkStatus, paths)])
     for file in host.existing(map(PathStatus, paths)):
@@ -133,7 +135,7 @@ def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int
     """
     programs = tuple(programs)
     rows: list[tuple[str, ...]] = []
-    for host, logs in hosts.examine(lambda host: list(_last_lines(host, directory, programs, lines))).items():
+    for host, logs in hosts.examine(lambda host: list(_list_last_line_rows(host, directory, programs, lines))).items():
         if isinstance(logs, Unknown):
             rows.append((host, "", "", str(logs)))
         else:
@@ -143,7 +145,10 @@ def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int
     return Table(frame, f"the last lines of each log in {directory}", logs=("last lines",))
 
 
-def _last_lines(host: HostFacts, directory: str, programs: tuple[str, ...], count: int) -> Iterator[tuple[str, ...]]:
+def _list_last_line_rows(
+    host: HostFacts, directory: str, programs: tuple[str, ...], count: int
+) -> Iterator[tuple[str, ...]]:
+    """Yield name, size and last `count` lines of each program's log, then a row if journald dropped lines."""
     paths, drops = [f"{directory}/{program}.log" for program in programs], journal_drops("1 day ago")
     files = [file for file in host.existing(map(PathStatus, paths)) if file.kind == "file"]
     host.load([drops, *(LogEnd(file.path) for file in files)])
@@ -153,7 +158,7 @@ def _last_lines(host: HostFacts, directory: str, programs: tuple[str, ...], coun
         match host[LogEnd(file.path)]:
             case Found(log):
                 lines = [line for line in log.lines if "HTTP GET for" not in line]
-                yield file.name, str(file.size), _shortened(lines[max(0, len(lines) - count) :], 400)
+                yield file.name, str(file.size), _mask_and_shorten(lines[max(0, len(lines) - count) :], 400)
             case Unknown() as unknown:
                 yield file.name, str(file.size), f"unknown: {unknown}"
     match host[drops]:
@@ -201,7 +206,7 @@ def reached_milestones(
         if cause := why_not_logged(host, directory):
             return Reached({}, cause, is_logged=False)
         lines = logged_lines(host, directory, program, milestones.values())
-        if not lines and _age(host, directory) > _KEPT:
+        if not lines and _measure_uptime(host, directory) > _KEPT:
             return Reached({}, "its log no longer reaches back to its start", is_logged=False)
         if lines is None:
             return Reached({}, f"no {program}.INFO yet")
@@ -246,11 +251,13 @@ def logged_lines(
     if not isinstance(directory, str) and _lacks_log_dir(host, directory):
         selection = ("-b", "-n", str(_JOURNAL_LINES), *output_of(directory.source.unit, program))
         journal = host.need(JournalLines(selection, _JOURNAL_LINES, "short-monotonic"))
-        lines = journal.messages_since(host.need(Clock()).uptime - _age(host, directory))
+        lines = journal.messages_since(host.need(Clock()).uptime - _measure_uptime(host, directory))
         sought = tuple(patterns)
         return tuple(line for line in lines if any(pattern.search(line) for pattern in sought))
     expressions = tuple(as_extended(pattern.pattern) for pattern in patterns)
-    log = host.value(MatchingLines(f"{_path_on(host, directory)}/{program}.{level_on(host, directory)}", expressions))
+    log = host.value(
+        MatchingLines(f"{_resolve_log_directory(host, directory)}/{program}.{level_on(host, directory)}", expressions)
+    )
     return None if log is None else log.lines
 
 
@@ -269,6 +276,6 @@ def output_of(unit: str, program: str) -> tuple[str, ...]:
     return f"_SYSTEMD_UNIT={unit}.service", "+", f"SYSLOG_IDENTIFIER={program}"
 
 
-def _shortened(lines: Iterable[str], width: int) -> str:
+def _mask_and_shorten(lines: Iterable[str], width: int) -> str:
     """Mask log lines, then cut each to `width`: a secret that was cut first would no longer be recognised."""
     return "\n".join(line[:width] for line in mask("\n".join(lines)).rstrip().splitlines())

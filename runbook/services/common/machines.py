@@ -71,14 +71,14 @@ class MachineReport:
         bridges = tuple(ip for interface, ip in interfaces if is_bridge(interface))
         addresses = dict.fromkeys(ip for _, ip in interfaces if not is_relative(ip) and ip not in bridges)
         fingerprint = hashlib.sha256(b"".join(file.content or b"" for file in host.existing(_IDENTITY)))
-        resolved = _with_canonical_names(host, names)
+        resolved = _resolve_with_canonical_names(host, names)
         with suppress(FactUnknown):  # this name is optional: it only adds spellings
-            resolved = _with_canonical_names(host, [hostname]) | resolved
+            resolved = _resolve_with_canonical_names(host, [hostname]) | resolved
         return cls(hostname, fingerprint.hexdigest(), tuple(addresses), bridges, resolved)
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """What is equal in two reports of one machine. No single part suffices: clones share keys, ids and names."""
+        """The values that are equal in two reports of one machine. None suffices alone: clones share keys and names."""
         return self.fingerprint, self.hostname, *sorted(self.addresses)
 
     @property
@@ -102,7 +102,7 @@ class MachineReport:
         return is_relative(address) or normal(address) in (self.hostname, self.hostname.partition(".")[0])
 
 
-def _with_canonical_names(host: HostFacts, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+def _resolve_with_canonical_names(host: HostFacts, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
     return {name: ips for name, ips in resolved_names(host, names, canonical=True).items() if ips}
 
 

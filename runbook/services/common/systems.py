@@ -11,8 +11,8 @@ from runbook.remote.engine.guarding import daemon_support
 from runbook.remote.hosts import Hosts
 
 
-def _unsupported(hosts: Hosts) -> dict[str, DaemonSupport]:
-    """Return the support of each such host, by its name. One that does not answer is left to the caller's steps."""
+def _find_unsupported_hosts(hosts: Hosts) -> dict[str, DaemonSupport]:
+    """Return the support level of each host whose daemons cannot be changed. Silent hosts are left out."""
     members = {host.name: host for host in hosts}
     answers = hosts.examine(lambda host: daemon_support(hosts.site, members[host.name], host))
     supports = {name: answer for name, answer in answers.items() if isinstance(answer, DaemonSupport)}
@@ -22,13 +22,13 @@ def _unsupported(hosts: Hosts) -> dict[str, DaemonSupport]:
 def require_systemd(hosts: Hosts, action: str) -> None:
     """Raise StepFailed if one of these hosts is read-only or does not run systemd. `action`: such as `drain`."""
     hosts.require_managed(action)
-    for name, support in _unsupported(hosts).items():
+    for name, support in _find_unsupported_hosts(hosts).items():
         raise StepFailed(f"cannot {action} {name}: {support.cause}", support.hint)
 
 
 def with_systemd(claim: str, hosts: Hosts) -> Hosts:
-    """Return the hosts without the selected ones that lack systemd, and record `claim` as not evaluated for these."""
-    unsupported = _unsupported(hosts.selected())
+    """Return `hosts` except the selected ones that lack systemd. Record `claim` as not evaluated for those."""
+    unsupported = _find_unsupported_hosts(hosts.selected())
     for name, support in unsupported.items():
         check(f"{claim} on {name}", partial(CheckOutcome.not_evaluated, support.cause), mode=hosts.mode)
     return hosts.only(*(host.name for host in hosts if host.name not in unsupported))

@@ -19,7 +19,7 @@ def typed_table(schema: Schema, columns: Mapping[str, Sequence[Any]]) -> pd.Data
 
     `columns` holds the values by column name: times in seconds since 1970, spans in seconds.
     """
-    return pd.DataFrame({name: _series(columns[name], kind) for name, kind in schema.items()})
+    return pd.DataFrame({name: _build_series(columns[name], kind) for name, kind in schema.items()})
 
 
 @lru_cache(maxsize=4096)
@@ -33,7 +33,8 @@ def whole_numbers(texts: pd.Series[Any]) -> pd.Series[Any]:
     return pd.to_numeric(texts, errors="coerce").astype("Int64")
 
 
-def _series(values: Sequence[Any], kind: str) -> pd.Series[Any]:
+def _build_series(values: Sequence[Any], kind: str) -> pd.Series[Any]:
+    """Return a column of the type `kind`. Times and spans are given in seconds."""
     if kind == TIME:
         # Mesos writes microseconds, and 0 for never
         seconds = np.array([value or np.nan for value in values], dtype=float)

@@ -14,5 +14,5 @@ def keep_notes_in_memory(patch: pytest.MonkeyPatch) -> None:
         notes[drill.claim] = note.model_dump_json()
 
     patch.setattr(RememberedDrill, "_texts", property(lambda drill: {"node1": notes.get(drill.claim)}))
-    patch.setattr(RememberedDrill, "_forget", lambda drill: notes.pop(drill.claim))
-    patch.setattr(RememberedDrill, "_write", write)
+    patch.setattr(RememberedDrill, "_delete_saved_result", lambda drill: notes.pop(drill.claim))
+    patch.setattr(RememberedDrill, "_save_result", write)

@@ -437,8 +437,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "remote.serving.ask.ask_one": lambda: f"config=/c data=/d\n{serving.script('127.0.0.1', 9)}{serving._IS_NEW}",
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
-        "services.common.drills.RememberedDrill._change": ask(
-            lambda hosts: RememberedDrill(hosts, "x", 0)._write(note)
+        "services.common.drills.RememberedDrill._run_on_managed_hosts": ask(
+            lambda hosts: RememberedDrill(hosts, "x", 0)._save_result(note)
         ),
         "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
         "services.marathon.chapter.MarathonChapter.check_lost_hosts": ask_in(MarathonChapter, "check_lost_hosts"),

@@ -123,8 +123,8 @@ def test_only_the_main_thread_pauses_the_garbage_collector(monkeypatch: pytest.M
     monkeypatch.setattr(gc, "enable", lambda: switched.append("on"))
     large = b'"' + b"x" * (2 << 20) + b'"'
     with ThreadPoolExecutor(1) as pool:
-        pool.submit(http._decoded, large).result()
-    http._decoded(b"{}")
+        pool.submit(http._decode_json, large).result()
+    http._decode_json(b"{}")
     assert switched == []
-    http._decoded(large)
+    http._decode_json(large)
     assert switched == ["off", "on"]

@@ -63,44 +63,46 @@ def ip_of(host: HostParameters) -> str:
         return host.address
     machine = machine_of(host)
     if machine is None:
-        ip = next(_resolved_elsewhere(host), None)
+        ip = next(_resolve_from_outside(host), None)
         problem = "cannot be resolved, and the host does not answer"
     else:
-        ip = machine.interface(host.address) or _likely_interface(host, machine)
+        ip = machine.interface(host.address) or _guess_interface(host, machine)
         problem = f"resolves to none of its interfaces ({', '.join(machine.addresses)})"
     if ip is None:
-        _machines.pop((_login(host), (host.address,)), None)  # a notebook tries again after the hint was followed
+        _machines.pop(
+            (_build_unprivileged_login(host), (host.address,)), None
+        )  # a notebook tries again after the hint was followed
         hint = "set its IPv4 address in the parameters, or map the name to that address on all hosts"
         raise EndpointUnreachable(f"{host.name}: {host.address} {problem}", hint)
     return ip
 
 
 def ips_of(hosts: Iterable[HostParameters]) -> dict[str, str]:
-    """Return `ip_of` each host by its name. The hosts are asked at the same time. Raises EndpointUnreachable."""
+    """Return the address (`ip_of`) of each host by name, querying all at once. Raises EndpointUnreachable."""
     hosts = tuple(hosts)
     run_concurrently(machine_of, (host for host in hosts if not is_numeric(host.address)))
     return {host.name: ip_of(host) for host in hosts}
 
 
 def machine_of(host: HostParameters, *names: str) -> MachineReport | None:
-    """Return what a host reports about itself and `names` (default: its address); None if it does not answer.
+    """Return a host's addresses, and those to which it resolves `names` (default: its own); None if it is silent.
 
     The report is kept for the life of the process.
     """
-    login, names = _login(host), names or (host.address,)
+    login, names = _build_unprivileged_login(host), names or (host.address,)
     if (login, names) not in _machines and _silent_until.get(login, 0) <= time.monotonic():
-        if machine := _resolved_on(host.name, login, names):
+        if machine := _read_machine_report(host.name, login, names):
             _machines[login, names] = machine
         else:
             _silent_until[login] = time.monotonic() + _RETRY_AFTER
     return _machines.get((login, names))
 
 
-def _login(host: HostParameters) -> Login:
+def _build_unprivileged_login(host: HostParameters) -> Login:
     return replace(Login.of(host), become=False)
 
 
-def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> MachineReport | None:
+def _read_machine_report(resolver: str, login: Login, names: tuple[str, ...]) -> MachineReport | None:
     try:
         with closing(SshSession(resolver, login)) as session:
             return MachineReport.read(host_facts(session, Mode.APPLY), names)
@@ -108,14 +110,14 @@ def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> Machine
         return None
 
 
-def _likely_interface(host: HostParameters, machine: MachineReport) -> str | None:
-    """Return the address of a host that maps its own name to none of its interfaces, but to 127.0.1.1 for instance."""
+def _guess_interface(host: HostParameters, machine: MachineReport) -> str | None:
+    """Guess the address of a host that resolves its own name to none of its interfaces, such as to 127.0.1.1."""
     if len(machine.addresses) == 1:
         return machine.addresses[0]
-    return next((ip for ip in _resolved_elsewhere(host) if ip in machine.addresses), None)
+    return next((ip for ip in _resolve_from_outside(host) if ip in machine.addresses), None)
 
 
-def _resolved_elsewhere(host: HostParameters) -> Iterator[str]:
+def _resolve_from_outside(host: HostParameters) -> Iterator[str]:
     """Yield the addresses of a host's name: on its neighbours if it is reached through SSH, then on this machine."""
     neighbours = routes.neighbours(host) if routes.is_tunnelled(host) else ()
     for neighbour in neighbours:

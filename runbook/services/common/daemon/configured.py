@@ -13,12 +13,12 @@ from runbook.site import Site
 
 
 def connected(site: Site, hosts: Hosts | None) -> AbstractContextManager[Hosts]:
-    """Return `hosts`, whose connections stay open; without them, the hosts of `site` for one `with` block."""
+    """Return a context that yields `hosts` and leaves them open, or else connects to the site and disconnects."""
     return Hosts.of(site) if hosts is None else nullcontext(hosts)
 
 
 def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> CheckOutcome:
-    """Check that `host` does not differ from the steps `settings`. Raises HostUnreachable and StepFailed."""
+    """Check that none of the steps in `settings` would change `host`. Raises HostUnreachable and StepFailed."""
     facts = hosts.reading(host)
     facts.load(fact for step in settings for fact in step.needed_facts)
     changes = {step.label: plan_alone(step, facts) for step in settings}

@@ -47,7 +47,7 @@ _SYSTEM_PATH = re.compile(r"/(sys|proc|dev|run|var/run|cgroup)(/.*)?")
 
 @dataclass(frozen=True)
 class DaemonContainer:
-    """The container of a daemon. Without `process` that is down. Without `details` only a unit is left (`--rm`)."""
+    """The container of a daemon. `process`: None if the daemon is down. `details`: None if `--rm` left only a unit."""
 
     role: Role
     name: str
@@ -63,12 +63,12 @@ class DaemonContainer:
 
     @property
     def is_stopped(self) -> bool:
-        """Whether nothing in it can start the daemon. Docker lists one that it is about to restart as running."""
+        """Whether the container neither runs nor restarts. Docker lists one that it is about to restart as running."""
         return self.details is None or not (self.details.is_running or self.is_restarting)
 
     @property
     def is_restarting(self) -> bool:
-        """Whether it has ended, and Docker will start it again."""
+        """Whether the container has exited, and Docker will start it again."""
         return self.details is not None and bool(self.details.inspected["State"].get("Restarting"))
 
     def __str__(self) -> str:
@@ -80,7 +80,7 @@ class DaemonContainer:
 
     @property
     def directories(self) -> tuple[str, ...]:
-        """The mounts and volumes on the host's disks to which it may write."""
+        """The mounts and volumes on the host's disks to which the container may write."""
         paths = self.details.writable_paths if self.details else ()
         return tuple(path for path in paths if not is_system_path(path))
 
@@ -101,13 +101,13 @@ class DaemonContainer:
     def starters(self, host: HostFacts) -> list[str]:
         """Return the enabled units, jobs of Upstart and rc.local that start the container. Raises FactUnknown."""
         labels = (self.details.inspected["Config"].get("Labels") or {}) if self.details else {}
-        pattern = rf"[\s=]{re.escape(self.name)}(\s|$)|{_image_pattern(self.role)}"
+        pattern = rf"[\s=]{re.escape(self.name)}(\s|$)|{_build_image_pattern(self.role)}"
         if "com.docker.compose.project" in labels:
             pattern += "|docker[- ]compose"
-        return [file.path for file, command in _docker_commands(host) if re.search(pattern, command)]
+        return [file.path for file, command in _find_boot_commands(host) if re.search(pattern, command)]
 
     def starts_at_boot(self, host: HostFacts) -> bool:
-        """Return whether its restart policy or a starter brings it back after a reboot. Raises FactUnknown."""
+        """Return whether a restart policy, unit or script starts the container at boot. Raises FactUnknown."""
         docker = host.value(Unit(DOCKER))
         policy = self.details.restart_policy if self.details else "no"
         if policy in ("always", "unless-stopped") and (docker is None or docker.enablement != "disabled"):
@@ -129,8 +129,8 @@ def running_daemons(host: HostFacts, roles: Iterable[Role] = tuple(PROGRAMS)) ->
     """Yield the containers that run the program of a role, unless the host runs it itself. Raises FactUnknown."""
     for role in roles:
         if not own_processes(host, role):
-            for found in contained_processes(host, *DAEMON_PROCESSES[PROGRAMS[role]]):
-                yield DaemonContainer(role, found.container.name, found.container, found.process)
+            for contained in contained_processes(host, *DAEMON_PROCESSES[PROGRAMS[role]]):
+                yield DaemonContainer(role, contained.container.name, contained.container, contained.process)
 
 
 def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dict[Role, DaemonContainer]:
@@ -142,10 +142,10 @@ def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dic
     for role in (role for role in roles if role in PROGRAMS):
         if own_processes(host, role):
             continue
-        running = (container for container in running_daemons(host, [role]) if _serves(site, host, container))
+        running = (container for container in running_daemons(host, [role]) if _belongs_to_site(site, host, container))
         container = next(running, None)
         if container is None and not _is_installed(site, host, role):
-            container = _without_daemon(site, host, role)
+            container = _find_idle_container(site, host, role)
         if container is not None:
             containers[role] = container
     return containers
@@ -154,25 +154,25 @@ def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dic
 def refuse_containers(
     hosts: Hosts, *roles: Role, action: str = "install, change or verify", hint: str = _LEAVE_OUT
 ) -> None:
-    """Raise StepFailed if one of these hosts has one of its `roles` in a container, or in apply mode, may have.
+    """Raise StepFailed if a host has a daemon of `roles` in a container; in apply mode, also if that is unknown.
 
     Hosts that do not answer are left to the caller's steps.
     """
     own = {host.name: [role for role in roles if role in host.roles] for host in hosts}
     causes = []
-    for name, found in hosts.examine(lambda host: daemon_containers(hosts.site, host, own[host.name])).items():
-        if not isinstance(found, Unknown):
-            causes += [f"{name}: {container}" for container in found.values()]
-        elif hosts.mode is Mode.APPLY and isinstance(found.error, FactUnknown):
-            message = f"{name}: could not determine whether a container has the daemon: {found}"
-            raise StepFailed(message, found.error.hint)
+    for name, answer in hosts.examine(lambda host: daemon_containers(hosts.site, host, own[host.name])).items():
+        if not isinstance(answer, Unknown):
+            causes += [f"{name}: {container}" for container in answer.values()]
+        elif hosts.mode is Mode.APPLY and isinstance(answer.error, FactUnknown):
+            message = f"{name}: could not determine whether a container has the daemon: {answer}"
+            raise StepFailed(message, answer.error.hint)
     if causes:
         message = f"{'; '.join(causes)}. The runbook does not {action} a daemon in a container"
         raise StepFailed(message, hint)
 
 
-def _serves(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
-    """Return False for a ZooKeeper at another port than the site's: other software brings its own."""
+def _belongs_to_site(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
+    """Return False only for a ZooKeeper at another port than the site's, which belongs to other software."""
     if container.role != "zookeeper" or container.details is None:
         return True
     port = site.zookeeper.client_port
@@ -182,6 +182,7 @@ def _serves(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
 
 
 def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
+    """Return whether the host itself has the daemon: zkServer.sh, or a unit that starts no container."""
     site = site.on(host.name)
     if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")) is not None:
         return True
@@ -191,25 +192,30 @@ def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
     )
 
 
-def _without_daemon(site: Site, host: HostFacts, role: Role) -> DaemonContainer | None:
-    """Find a container by its name or image. One that runs goes first: its entry point may yet start the daemon."""
+def _find_idle_container(site: Site, host: HostFacts, role: Role) -> DaemonContainer | None:
+    """Return the container of a daemon that is down, found by its name, image or unit; None if there is none.
+
+    A running container is preferred: its entry point may yet start the daemon.
+    """
     if not may_have_containers(host):
         return None
-    containers = _similar_containers(host, role)
-    candidates = [container for container in containers if container.is_stopped or _serves(site, host, container)]
+    containers = _list_similar_containers(host, role)
+    candidates = [
+        container for container in containers if container.is_stopped or _belongs_to_site(site, host, container)
+    ]
     if candidates:
         chosen, *rivals = sorted(candidates, key=lambda container: container.is_stopped)
         return replace(chosen, rivals=tuple(rival.name for rival in rivals))
-    for file, command in _docker_commands(host):
-        if re.search(_image_pattern(role), command) and file.path != _RC_LOCAL.path:
+    for file, command in _find_boot_commands(host):
+        if re.search(_build_image_pattern(role), command) and file.path != _RC_LOCAL.path:
             return DaemonContainer(role, f"of {file.name}")
     return None
 
 
-def _similar_containers(host: HostFacts, role: Role) -> list[DaemonContainer]:
-    """Return the containers with the name or image of a daemon that are no tasks, and in which it does not run."""
+def _list_similar_containers(host: HostFacts, role: Role) -> list[DaemonContainer]:
+    """Return the containers with the daemon's name or image, except tasks and those in which it runs."""
     listed = host.value(AllContainers()) or ()
-    image = _image_pattern(role)
+    image = _build_image_pattern(role)
     similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
     others = {container.name for container in running_daemons(host, [role])}
     return [
@@ -219,11 +225,11 @@ def _similar_containers(host: HostFacts, role: Role) -> list[DaemonContainer]:
     ]
 
 
-def _image_pattern(role: Role) -> str:
+def _build_image_pattern(role: Role) -> str:
     return rf"\s(\S+/)?({_IMAGES[role]})([:@]\S+)?(\s|$)"
 
 
-def _docker_commands(host: HostFacts) -> Iterator[tuple[HostFile, str]]:
+def _find_boot_commands(host: HostFacts) -> Iterator[tuple[HostFile, str]]:
     """Yield each command that starts a container at boot, with its file."""
     host.load([_UNITS, _JOBS, _RC_LOCAL])
     units = [file for file in host.value(_UNITS) or () if fnmatchcase(file.path, "*.wants/*.service")]

@@ -1,4 +1,4 @@
-"""Evidence that a daemon has never run, for `Hosts.rolling`. That it is down is none: so it is after a power cut."""
+"""Evidence that a daemon has never run, for `Hosts.rolling`. Being down is not enough: a power cut does that too."""
 
 from __future__ import annotations
 

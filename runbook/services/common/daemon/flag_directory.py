@@ -52,6 +52,7 @@ class FlagDirectory(FactStep):
         return (*directory, *map(FileText, self.source.defaults))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan to move rpm's leftovers to the backup. Raises StepFailed for an unknown or duplicate flag."""
         program = self.source.unit
         names = [file.path.removeprefix(f"{self.directory}/") for file in self.source.files_on(host)]
         leftovers = tuple(name for name in names if name.endswith(RPM_LEFTOVERS))
@@ -63,25 +64,25 @@ class FlagDirectory(FactStep):
                 f"{paths}: not a flag of {program}, which treats every file there as a flag and would not start",
                 f"move it elsewhere: mv {quote(f'{self.directory}/{unknown[0]}')} /root/",
             )
-        for message, hint in self._wrong_variables(host, {self._flag(name): name for name in files}):
+        for message, hint in self._find_wrong_variables(host, {self._find_flag_name(name): name for name in files}):
             raise StepFailed(message, hint)
         if not leftovers:
             return None
         diff = "".join(f"-{self.directory}/{name} (left by rpm; a backup is kept)\n" for name in leftovers)
         return Change("move leftovers of rpm to the backup", diff, actions=leftovers)
 
-    def _flag(self, file: str) -> str:
+    def _find_flag_name(self, file: str) -> str:
         return self.source.switch(file[1:])[0] if file.startswith("?") else file
 
     def _is_unknown(self, host: HostFacts, name: str) -> bool:
-        """Return whether the program is known to lack the flag of a file. It is not asked for the runbook's own."""
+        """Return whether the program is known to lack the flag of the file `name`. Managed flags are not looked up."""
         if self.known:
             return name.removeprefix("?") not in self.known
-        flag = self._flag(name).removeprefix("no-")
+        flag = self._find_flag_name(name).removeprefix("no-")
         known = None if flag in self.source.own else self.source.switches(host, Launch(self.source.unit))
         return known is not None and flag not in known
 
-    def _wrong_variables(self, host: HostFacts, files: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    def _find_wrong_variables(self, host: HostFacts, files: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         """Yield a message and a hint for each variable that keeps the program from starting."""
         source = self.source
         for default in source.defaults:

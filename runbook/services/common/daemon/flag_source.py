@@ -1,4 +1,4 @@
-"""A packaging: the places from which a daemon gets its flags and variables, and how the runbook writes them there.
+"""The places from which a daemon gets its flags and variables (its *packaging*), and how the runbook writes there.
 
 `FlagSource` is the base of the start scripts of packages: see mesos/wrapper.py and marathon/daemon/packagings.py.
 `ForeignUnit` stands in for one of them on a host whose unit does not run that script.
@@ -45,7 +45,7 @@ class ConfiguredFlag(Setting):
 
     @property
     def is_flag(self) -> bool:
-        """Whether it is a flag of the program, and no other variable."""
+        """Whether this is a flag of the program, rather than a plain environment variable."""
         return self.option.startswith("--")
 
     @property
@@ -65,7 +65,7 @@ class ConfiguredFlag(Setting):
         return f"{self.variable}={self.masked_option.partition('=')[2]}" if self.variable else self.masked_option
 
     def is_among(self, names: frozenset[str]) -> bool:
-        """Return whether parameters name it: by its name, as its option is spelled, or by its variable."""
+        """Return whether `names` has this setting: by its name, the spelling of its option, or its variable."""
         option = self.option.partition("=")[0].removeprefix("--")
         return not names.isdisjoint({self.name, option, option.lower(), self.variable})
 
@@ -75,7 +75,7 @@ class ConfiguredFlag(Setting):
 
 @dataclass(frozen=True)
 class Edit:
-    """What the runbook writes for the setting `name`: the file `path`, or `variable` in it. Without a value it removes.
+    """A planned write of the setting `name` to the file `path`, or to `variable` in it. A `value` of None removes it.
 
     `text`: the content, or the unquoted value. It is None for the URL in `ZK_FILE`, to which the variable then refers.
     """
@@ -154,7 +154,7 @@ class FlagSource(Packaging):
 
     @abstractmethod
     def switch(self, option: str) -> tuple[str, str]:
-        """Return the name and the position of an option that has no value."""
+        """Return the name and the value (`true` or `false`) of a switch, from its spelling as an option."""
 
     @abstractmethod
     def switches(self, host: HostFacts, launch: Launch) -> Mapping[str, bool] | None:
@@ -181,7 +181,7 @@ class FlagSource(Packaging):
         return cost_of(self.role, name) is Cost.IDENTITY and name not in self.registered
 
     def excluding(self, name: str) -> Sequence[str]:
-        """Return the flags beside which the program does not start with this one."""
+        """Return the flags that cannot be combined with the flag `name`, including its other spellings."""
         others = [other for pair in self.exclusive if name in pair for other in pair if other != name]
         return [*others, *self.spellings(name)[1:]]
 
@@ -190,7 +190,7 @@ class FlagSource(Packaging):
         return self.prefix
 
     def flag(self, option: str, value: str | None, origin: str, variable: str = "") -> ConfiguredFlag:
-        """Return the flag of an option without its dashes. A switch has no `value`."""
+        """Build a `ConfiguredFlag` from an option without its dashes, hashing a secret. A switch has no `value`."""
         if value is None:
             name, position = self.switch(option)
             return ConfiguredFlag(position, origin, name, f"--{option}", variable)
@@ -198,7 +198,7 @@ class FlagSource(Packaging):
         return ConfiguredFlag(value, origin, option, f"--{option}={value}", variable)
 
     def variable(self, name: str, value: str, path: str) -> ConfiguredFlag:
-        """Return a variable, or the flag that it stands for."""
+        """Build the `ConfiguredFlag` of a variable in `path`, or of the flag that it stands for."""
         if option := self.read_as_flag(name):
             return self.flag(option, value, f"{name} in {path}", name)
         value = " ".join(hidden(name, value).split())
@@ -229,7 +229,7 @@ class FlagSource(Packaging):
 
     @abstractmethod
     def home(self, name: str, value: str | None) -> Edit:
-        """Return the edit for a setting that is set nowhere."""
+        """Return the edit that writes a setting to its default place in the package's files (its *home*)."""
 
     def flag_of(self, variable: str, value: str = "1") -> str | None:
         """Return the option that the start script puts on the command line for a variable, or None."""
@@ -267,6 +267,7 @@ class FlagSource(Packaging):
         yield from (self.variable(name, value, shell.places[name]) for name, value in shell.variables.items())
 
     def placed(self, name: str, value: str | None, current: ConfiguredFlag | None, launch: Launch) -> Edit | None:
+        """Return the edit of the setting's home or of the last file of variables; None if neither beats `current`."""
         home = self.home(name, value)
         if current is None or current.origin.rstrip("/") == home.origin:
             return home
@@ -294,7 +295,7 @@ class FlagSource(Packaging):
 
     @property
     def query(self) -> LaunchQuery:
-        """The question of how the daemon is launched."""
+        """The query that reads how the daemon is launched."""
         return LaunchQuery(self.unit, self.names, self.word, f".*({self.script})|{self.programs}", self.defaults)
 
     @property
@@ -330,6 +331,7 @@ class ForeignUnit(Packaging):
         yield from self.source.of_words(launch.next_start.arguments, launch.next_start.place)
 
     def placed(self, name: str, value: str | None, current: ConfiguredFlag | None, launch: Launch) -> Edit | None:
+        """Return the edit of the runbook's drop-in; None if the daemon would not get the value from there."""
         source, start = self.source, launch.next_start
         if not (start and start.complete and source.query.recognises(start.arguments[0])):
             return None
@@ -337,14 +339,14 @@ class ForeignUnit(Packaging):
         if prefix is None or name == "ULIMIT":  # only the package's script reads that one
             return None
         edit = source.as_variable(name, value, source.drop_in, prefix)
-        units = self._read_before_drop_in(launch)
+        units = self._list_overridden_unit_files(launch)
         if current and not (current.variable and current.path in units):
             return None
         later = (text for path, text in launch.files.items() if path not in (*units, *source.defaults))
         resets = re.compile(rf"(?m)^[^#\n]*((?<![{{$\w]){edit.variable}\b|^Environment=\s*$)")
         return None if any(map(resets.search, later)) else edit
 
-    def _read_before_drop_in(self, launch: Launch) -> list[str]:
+    def _list_overridden_unit_files(self, launch: Launch) -> list[str]:
         """Return the files of the unit that the runbook's drop-in overrides, and that drop-in itself."""
         own = self.source.drop_in.rpartition("/")[2]
         return [path for path in launch.unit_files if not path.endswith(".conf") or path.rpartition("/")[2] <= own]

@@ -19,6 +19,7 @@ def foreign_flags(flags: Flags, allowed: frozenset[str] = frozenset()) -> list[C
 
 
 def _is_foreign_to_script(flag: ConfiguredFlag, source: FlagSource) -> bool:
+    """Return whether a setting affects the daemon, and neither the package nor the runbook put it there."""
     if flag.path == MANAGER:
         return flag.is_flag or re.fullmatch(f"LD_.+|{SETTING_VARIABLES}", flag.name) is not None
     if flag.name in source.own:

@@ -13,9 +13,9 @@ from runbook.services.common.daemon.start_script import UNKNOWN
 
 
 def hidden(name: str, value: str) -> str:
-    """Return a value on one line, or its hash if `name` is that of a secret.
+    """Return a value on one line, or its hash if it is a secret.
 
-    What looks like a secret is masked from now on: the parameters may no longer have it, and a diff will.
+    A value that looks like a secret is also registered for masking: a diff may show it after the parameters drop it.
     """
     if UNKNOWN in value:
         return UNKNOWN
@@ -28,7 +28,7 @@ def hidden(name: str, value: str) -> str:
 
 
 def hidden_variables(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return variables with `hidden` values."""
+    """Return a copy of `variables` with each secret value hashed."""
     return {name: hidden(name, value) for name, value in variables.items()}
 
 
@@ -45,5 +45,5 @@ def hidden_arguments(words: Sequence[str]) -> Iterator[str]:
 
 
 def shown(value: str) -> str:
-    """Return a `hidden` value as people may see it."""
+    """Return a result of `hidden` for display, with hashes and secrets masked."""
     return MASK if value.startswith("secret:") else mask_arguments(value)

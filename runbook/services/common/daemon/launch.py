@@ -121,7 +121,7 @@ class Launch:
             raise StepFailed(message, "check the host, then run this again")
 
     def lost(self, variables: str = "", *, options: bool = True) -> list[str]:
-        """Describe what the process has and its next start would lack, with secrets masked.
+        """Describe the settings of the process that its next start would lack, with secrets masked.
 
         Compares the user, the variables whose names match the regular expression `variables`, and the `options`. What
         cannot be determined counts as lost, unless no file has changed. Raises StepFailed if the daemon is unknown.
@@ -133,8 +133,8 @@ class Launch:
         start = start or NextStart(process.user, (), {}, {}, "")
         lost = [] if start.user in (process.user, UNKNOWN) else [f"user {process.user}"]
         pairs = [(name, value) for name, value in process.environment.items() if re.fullmatch(variables, name)]
-        pairs += _options(process.arguments) if options else ()
-        upcoming = [*start.environment.items(), *_options(start.arguments)]
+        pairs += _parse_option_pairs(process.arguments) if options else ()
+        upcoming = [*start.environment.items(), *_parse_option_pairs(start.arguments)]
         for name, value in pairs:
             candidates: list[str | None] = [other for key, other in upcoming if key == name]
             if not any(self.keeps(value, other) for other in candidates or [None]):
@@ -150,7 +150,7 @@ class Launch:
 
 @dataclass(frozen=True)
 class LaunchQuery:
-    """The question of how one daemon is launched.
+    """A query for how one daemon runs, and how it would be started next.
 
     `unit`: the expected name of its service. If that has no process, or only a wrapper, the daemon is the process whose
     name matches `names` and one of whose arguments matches `word`. `programs` matches the paths that are not read as
@@ -168,8 +168,15 @@ class LaunchQuery:
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
         """The facts with which `read` begins, and those to which they usually lead."""
-        files = map(FileText, (*_unit_paths(self.unit), *self.files))
-        return (Unit(self.unit), ManagerEnvironment(), Clock(), Processes(), *files, *_drop_in_directories(self.unit))
+        files = map(FileText, (*_list_unit_paths(self.unit), *self.files))
+        return (
+            Unit(self.unit),
+            ManagerEnvironment(),
+            Clock(),
+            Processes(),
+            *files,
+            *_list_drop_in_directories(self.unit),
+        )
 
     def ask(self, hosts: Hosts) -> dict[str, Launch]:
         """Read the daemon on these hosts, by host name. A host that does not answer has a `problem`."""
@@ -184,7 +191,7 @@ class LaunchQuery:
         pid: its process, if that is known. texts: further files, by path, whose `file://` values are read too.
         """
         try:
-            return self._read(host, pid, texts or {})
+            return self._read_or_raise(host, pid, texts or {})
         except FactUnknown as error:
             return Launch(self.unit, error.message)
 
@@ -192,48 +199,57 @@ class LaunchQuery:
         """Return whether a path is the daemon or one of `programs`, and not a launcher that could not be read."""
         return bool(re.fullmatch(self.programs, program) or re.fullmatch(self.names, program.rpartition("/")[2]))
 
-    def _read(self, host: HostFacts, pid: int, texts: Mapping[str, str]) -> Launch:
+    def _read_or_raise(self, host: HostFacts, pid: int, texts: Mapping[str, str]) -> Launch:
+        """Return the daemon's process and next start, as `read` does, but raise FactUnknown."""
         host.load(self.needed_facts)
         search = ProcessSearch(host, self.unit, self.names, self.word)
         running = search.process(pid)
         if self.names and _may_be_contained(search, running, pid):
             for contained in contained_processes(host, self.names, self.word):
                 if pid in (0, contained.process.pid):
-                    return self._in_container(contained)
+                    return self._describe_container_launch(contained)
         if running is None:
-            return self._of_unit(host, self.unit, None, texts)
+            return self._read_unit_launch(host, self.unit, None, texts)
         owner = search.owner(running)
-        launch = self._of_unit(host, owner or self.unit, running, texts)
+        launch = self._read_unit_launch(host, owner or self.unit, running, texts)
         started = started_at(host, running)
         newer = frozenset(path for path, moment in launch.changed.items() if moment > started)
         return replace(
-            launch, process=_daemon_process(running, owner), unchanged=bool(owner) and not newer, newer=newer
+            launch, process=_build_daemon_process(running, owner), unchanged=bool(owner) and not newer, newer=newer
         )
 
-    def _of_unit(self, host: HostFacts, unit: str, running: ProcessDetails | None, texts: Mapping[str, str]) -> Launch:
-        """Read the files of a unit and its next start. Those that the `running` process names are read too."""
-        fragment, drop_ins = _unit_files(host, unit)
+    def _read_unit_launch(
+        self, host: HostFacts, unit: str, running: ProcessDetails | None, texts: Mapping[str, str]
+    ) -> Launch:
+        """Return a launch without a process, from a unit's files and the `file://` values of `running` and `texts`."""
+        fragment, drop_ins = _find_unit_files(host, unit)
         drop_ins = [path for path in drop_ins if path != self.without]
         paths = (*fragment, *drop_ins)
         named = NamedFiles(host, self.programs)
         named.follow([*paths, *self.files])
-        named.read_values({**{path: file.text for path, file in named.files.items()}, **texts, **_texts_of(running)})
+        named.read_values(
+            {
+                **{path: file.text for path, file in named.files.items()},
+                **texts,
+                **_dump_command_and_environment(running),
+            }
+        )
         files = {path: file.text for path, file in named.files.items()}
         changed = {path: 0.0 if path.startswith(_GENERATED) else file.changed for path, file in named.files.items()}
         absent = frozenset(named.absent)
 
-        settings = unit_file.service_settings(paths, files) if fragment else _transient(host, unit)
-        start = self._next_start(host, settings, Shell(files, absent), running)
+        settings = unit_file.service_settings(paths, files) if fragment else _read_transient_unit(host, unit)
+        start = self._predict_next_start(host, settings, Shell(files, absent), running)
         manager = hidden_variables(host.need(ManagerEnvironment()))
         return Launch(
             self.unit, next_start=start, files=files, changed=changed, absent=absent, manager=manager, unit_files=paths
         )
 
-    def _in_container(self, contained: ContainedProcess) -> Launch:
+    def _describe_container_launch(self, contained: ContainedProcess) -> Launch:
         """Describe a daemon in a container. Its next start is that of the container, so it equals the process."""
         container = contained.container
         process = replace(
-            _daemon_process(contained.process, unit=""),
+            _build_daemon_process(contained.process, unit=""),
             container=container.name,
             mounts=container.mounts,
             published=container.published_ports,
@@ -243,14 +259,15 @@ class LaunchQuery:
         start = NextStart(process.user, process.arguments, process.environment, places, place)
         return Launch(self.unit, process=process, next_start=start)
 
-    def _next_start(
+    def _predict_next_start(
         self, host: HostFacts, service: unit_file.Settings, shell: Shell, running: ProcessDetails | None
     ) -> NextStart | None:
+        """Return what the unit would start; None without ExecStart. Loads the unit's variables into `shell`."""
         if not service.get("ExecStart"):
             return None
         shell.export(host.need(ManagerEnvironment()), MANAGER)
         for line, place in service.get("Environment", ()):
-            shell.export(unit_file.assignments(_words(host, line)), place)
+            shell.export(unit_file.assignments(_split_unit_line(host, line)), place)
         for line, _ in service.get("EnvironmentFile", ()):
             pattern = line.removeprefix("-")
             paths = sorted(path for path in shell.files if fnmatchcase(path, pattern))
@@ -258,9 +275,9 @@ class LaunchQuery:
             for path in paths:
                 shell.export(unit_file.environment_file(shell.files[path]), path)
         line, place = service["ExecStart"][-1]
-        words = unit_file.expanded(_words(host, line.lstrip("-").replace("$$", "\0")), shell.environment)
-        command, place = self._unwrapped([word.replace("\0", "$") for word in words], place, shell)
-        user = _last(service, "User", "root")
+        words = unit_file.expanded(_split_unit_line(host, line.lstrip("-").replace("$$", "\0")), shell.environment)
+        command, place = self._follow_wrappers([word.replace("\0", "$") for word in words], place, shell)
+        user = _get_last_value(service, "User", "root")
         if running and user == str(running.uid):
             user = running.user
         return NextStart(
@@ -270,11 +287,11 @@ class LaunchQuery:
             shell.places,
             place,
             shell.complete and not any(UNKNOWN in word.partition("=")[0] for word in command),
-            _last(service, "KillMode", "control-group"),
+            _get_last_value(service, "KillMode", "control-group"),
         )
 
-    def _unwrapped(self, command: list[str], place: str, shell: Shell) -> tuple[list[str], str]:
-        """Follow wrappers to the daemon's command. Return it with the file that contains it."""
+    def _follow_wrappers(self, command: list[str], place: str, shell: Shell) -> tuple[list[str], str]:
+        """Return the daemon's command behind all wrappers, and its file. Their variables are set in `shell`."""
         for _ in range(_WRAPPERS):
             program, *arguments = command or [UNKNOWN]
             name = program.rpartition("/")[2]
@@ -284,7 +301,7 @@ class LaunchQuery:
                 command = _export_leading(arguments, place, shell)
             elif name in _PREFIXES:
                 command = list(dropwhile(lambda word: not (word.startswith("/") or self.recognises(word)), arguments))
-            elif _SHELL.fullmatch(program) and (inner := self._run_by_shell(arguments, place, shell)):
+            elif _SHELL.fullmatch(program) and (inner := self._follow_shell_call(arguments, place, shell)):
                 command, place = inner
             elif _SHEBANG.match(shell.files.get(program, "")):
                 place = program
@@ -293,8 +310,8 @@ class LaunchQuery:
                 command = [UNKNOWN]
         return command or [UNKNOWN], place
 
-    def _run_by_shell(self, arguments: list[str], place: str, shell: Shell) -> tuple[list[str], str] | None:
-        """Return the command that a shell with these arguments runs, and its file; None if that is unknown."""
+    def _follow_shell_call(self, arguments: list[str], place: str, shell: Shell) -> tuple[list[str], str] | None:
+        """Return the command that `sh ARGUMENTS` runs, and its file; None if unknown. Sets variables in `shell`."""
         match arguments:
             case ["-c" | "-ec", text, *rest]:
                 return shell.command_of(text, place, rest[1:]), place  # the first of the rest is $0
@@ -312,14 +329,14 @@ def _may_be_contained(search: ProcessSearch, running: ProcessDetails | None, pid
     return not pid and search.is_wrapper(running)
 
 
-def _daemon_process(running: ProcessDetails, unit: str) -> DaemonProcess:
+def _build_daemon_process(running: ProcessDetails, unit: str) -> DaemonProcess:
     arguments = tuple(hidden_arguments(running.arguments))
     environment = hidden_variables(running.environment)
     return DaemonProcess(running.pid, running.user, arguments, environment, unit, running.open_files)
 
 
 def _export_leading(arguments: Sequence[str], place: str, shell: Shell) -> list[str]:
-    """Export the assignments with which the arguments of `env` begin. Return the command after them."""
+    """Export the leading assignments in the arguments of `env` to `shell`. Return the command after them."""
     command = list(arguments)
     while command and re.match(r"\w+=", command[0]):
         variable, value = command.pop(0).split("=", 1)
@@ -327,29 +344,29 @@ def _export_leading(arguments: Sequence[str], place: str, shell: Shell) -> list[
     return command
 
 
-def _unit_paths(unit: str) -> list[str]:
+def _list_unit_paths(unit: str) -> list[str]:
     return [f"{directory}/{unit}.service" for directory in _UNIT_DIRECTORIES]
 
 
-def _drop_in_directories(unit: str) -> list[FileTree]:
-    return [FileTree(f"{path}.d") for path in _unit_paths(unit)]
+def _list_drop_in_directories(unit: str) -> list[FileTree]:
+    return [FileTree(f"{path}.d") for path in _list_unit_paths(unit)]
 
 
-def _unit_files(host: HostFacts, unit: str) -> tuple[list[str], list[str]]:
+def _find_unit_files(host: HostFacts, unit: str) -> tuple[list[str], list[str]]:
     """Return the file of a unit, if it has one, and its drop-ins in the order in which they take effect."""
-    *local, packaged = _unit_paths(unit)
+    *local, packaged = _list_unit_paths(unit)
     loaded = (host.value(Unit(unit)) or NO_UNIT).fragment
     candidates = host.existing(map(FileText, filter(None, [*local, loaded, packaged])))
     drop_ins = {}
     beside = [FileTree(f"{loaded}.d")] if loaded.startswith("/lib/") else []  # Debian without a merged /usr
-    for directory in reversed([*_drop_in_directories(unit), *beside]):
+    for directory in reversed([*_list_drop_in_directories(unit), *beside]):
         for file in host.value(directory) or ():
             if fnmatchcase(file.name, "[!.]*.conf") and file.path == f"{directory.path}/{file.name}":
                 drop_ins[file.name] = file.path
     return [file.path for file in candidates if file.kind != "link"][:1], [drop_ins[name] for name in sorted(drop_ins)]
 
 
-def _transient(host: HostFacts, unit: str) -> unit_file.Settings:
+def _read_transient_unit(host: HostFacts, unit: str) -> unit_file.Settings:
     """Return the settings of a unit that has no file."""
     properties = (host.value(Unit(unit)) or NO_UNIT).properties
     command = re.search(r"argv\[\]=(.*?) ;", properties.get("ExecStart", ""))
@@ -359,12 +376,12 @@ def _transient(host: HostFacts, unit: str) -> unit_file.Settings:
     return {name: [(value, "its unit")] for name, value in values.items()}
 
 
-def _last(service: unit_file.Settings, name: str, default: str) -> str:
+def _get_last_value(service: unit_file.Settings, name: str, default: str) -> str:
     values = service.get(name)
     return values[-1][0] if values else default
 
 
-def _words(host: HostFacts, line: str) -> list[str]:
+def _split_unit_line(host: HostFacts, line: str) -> list[str]:
     """Split a line of a unit as the host's systemd does. Its version is asked only if it matters."""
     old, new = unit_file.split_as_219(line), unit_file.split_words(line)
     if old != new and host.need(SystemdVersion()) <= unit_file.KEEPS_QUOTES:
@@ -372,12 +389,12 @@ def _words(host: HostFacts, line: str) -> list[str]:
     return new
 
 
-def _texts_of(process: ProcessDetails | None) -> dict[str, str]:
+def _dump_command_and_environment(process: ProcessDetails | None) -> dict[str, str]:
     if process is None:
         return {}
     words = [*process.arguments, *(f"{name}={value}" for name, value in process.environment.items())]
     return {f"/proc/{process.pid}": "\n".join(words)}
 
 
-def _options(words: Sequence[str]) -> list[tuple[str, str]]:
+def _parse_option_pairs(words: Sequence[str]) -> list[tuple[str, str]]:
     return [(name, value or "") for name, value in parse_options(words, several=False)]

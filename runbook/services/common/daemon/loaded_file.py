@@ -43,7 +43,7 @@ class SettingsFile:
 
 
 def loaded_file(host: HostFacts, path: str, started: float) -> HostFile | None:
-    """Return the file as it was at `started`: itself or a backup. None if the host lacks it. Raises FactUnknown."""
+    """Return the version of a file at the time `started`: itself, a backup, or None. Raises FactUnknown."""
     current = host.value(FileText(path))
     if current is not None and max(current.modified, current.changed) <= started:
         return current

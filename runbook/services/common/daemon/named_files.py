@@ -1,4 +1,4 @@
-"""Read a unit, and the files that it names, and those that these name: wrappers, files of variables, values."""
+"""Read a unit and, recursively, the files that it names: wrappers, files of variables, and `file://` values."""
 
 from __future__ import annotations
 
@@ -35,28 +35,31 @@ class NamedFiles:
     absent: set[str] = field(default_factory=set)
 
     def follow(self, paths: Iterable[str]) -> None:
-        """Read files, and all that they name, with one execution for each level. Raises FactUnknown."""
+        """Add `paths` and all files that they name to `files` or `absent`, one fetch per level. Raises FactUnknown."""
         level = dict.fromkeys(paths, False)
         while level:
-            files = self._read(level)
+            files = self._read_new_files(level)
             level = {}
             for file in files:
-                for path, is_program in self._named_in(file):
+                for path, is_program in self._find_named_paths(file):
                     level[path] = is_program and level.get(path, True)
 
     def read_values(self, texts: Mapping[str, str]) -> None:
-        """Read the files that texts name as `file://`, except for secrets. Each text has the path of its file."""
+        """Add the files that `texts` name as `file://` to `files`, except secrets. `texts` is keyed by path."""
         paths = [
             path
             for place, text in texts.items()
             for name, path in _FILE_VALUE.findall(text)
             if not names_secret(name) and not names_secret(place.rpartition("/")[2])
         ]
-        self._read(dict.fromkeys(paths, False))
+        self._read_new_files(dict.fromkeys(paths, False))
 
-    def _read(self, patterns: Mapping[str, bool]) -> list[HostFile]:
-        """Keep and return the files that are new. One that is marked as a program counts only if it is a script."""
-        paths = {path: is_program for pattern, is_program in patterns.items() for path in self._matching(pattern)}
+    def _read_new_files(self, patterns: Mapping[str, bool]) -> list[HostFile]:
+        """Read the files that match `patterns`, add them to `files` or `absent`, and return the new ones.
+
+        A pattern that maps to True names a program, which counts only if it is a script.
+        """
+        paths = {path: is_program for pattern, is_program in patterns.items() for path in self._expand_pattern(pattern)}
         paths = {path: is_program for path, is_program in paths.items() if path not in self.files}
         self.host.load(map(FileText, paths))
         files = []
@@ -70,7 +73,8 @@ class NamedFiles:
                 self.files[path] = file
         return files
 
-    def _matching(self, pattern: str) -> list[str]:
+    def _expand_pattern(self, pattern: str) -> list[str]:
+        """Return the paths that a pattern matches. A pattern with `*` and no match is added to `absent`."""
         directory = pattern.rpartition("/")[0] or "/"
         if "*" in directory:  # not read, so whatever depends on it is unknown
             return []
@@ -82,7 +86,7 @@ class NamedFiles:
             self.absent.add(pattern)
         return paths
 
-    def _named_in(self, file: HostFile) -> Iterator[tuple[str, bool]]:
+    def _find_named_paths(self, file: HostFile) -> Iterator[tuple[str, bool]]:
         """Yield each path that a unit or script reads or runs, with whether it is run as a program."""
         variables: dict[str, str] = {}
         for text in file.text.split("\n"):

@@ -35,7 +35,7 @@ _OFF = ("false", "0")
 
 @dataclass(frozen=True)
 class Protection:
-    """What a client needs to be let in by the instances of one service.
+    """The scheme, CA and credentials that a client needs for the instances of one service.
 
     `peers`: `host:port` of the instances. Credentials follow a redirect only to these.
     """
@@ -50,17 +50,19 @@ class Protection:
         """Return the protection of the masters and slaves of a site. Raises SecretError."""
         mesos = site.mesos
         masters = (f"{host.address}:{site.on(host).mesos.master.port}" for host in site.having("mesos_master"))
-        return cls._of(mesos.https, mesos.ca, mesos.credentials, masters)
+        return cls._from_parameters(mesos.https, mesos.ca, mesos.credentials, masters)
 
     @classmethod
     def of_marathon(cls, site: Site) -> Protection:
         """Return the protection of the Marathon of a site. Raises SecretError."""
         marathon = site.marathon
         instances = (f"{host.address}:{site.on(host).marathon.api_port}" for host in site.having("marathon"))
-        return cls._of(marathon.https_port is not None, marathon.ca, marathon.credentials, instances)
+        return cls._from_parameters(marathon.https_port is not None, marathon.ca, marathon.credentials, instances)
 
     @classmethod
-    def _of(cls, https: bool, ca: Path | None, credentials: SecretReference | None, peers: Iterable[str]) -> Protection:
+    def _from_parameters(
+        cls, https: bool, ca: Path | None, credentials: SecretReference | None, peers: Iterable[str]
+    ) -> Protection:
         if credentials is None:
             return cls(https, ca)
         return cls(https, ca, credentials.resolve_login(), frozenset(peers))
@@ -78,7 +80,7 @@ class Protection:
         return Endpoint(url, name=name, timeouts=timeouts, auth=auth, verify=verify, peers=self.peers)
 
     def curl(self, arguments: str) -> str:
-        """Return the sh text by which a host asks its own instance, with no secret on a command line.
+        """Return the curl command with which a host queries its own instance, with no secret on a command line.
 
         The certificate is not verified: the host may lack the CA, and the request does not leave it.
         """
@@ -155,7 +157,7 @@ def url_file(path: str, url: str, parameter: str, *, as_found: bool = False) -> 
 
 
 def _is_as_found(host: HostFacts, path: str, url: str) -> bool:
-    """Return whether a file lacks the line `url` as it did at the adoption. Other credentials are never accepted."""
+    """Return whether a file differs from `url` only as it did at the adoption. Other credentials never count."""
     file = host.value(FileText(path))
     if file is None:
         return host.as_found.accepts(f"file {path}", "absent")
@@ -167,7 +169,7 @@ def _is_as_found(host: HostFacts, path: str, url: str) -> bool:
     return host.as_found.accepts_instead(f"file {path}", current, DIGEST.sub("…@", url))
 
 
-def _keep_digest(path: str, parameter: str) -> StepFailed:
+def _build_lost_digest_error(path: str, parameter: str) -> StepFailed:
     return StepFailed(
         f"{path} has credentials for ZooKeeper, and the parameters have none: without them the daemon is locked out",
         f"set {parameter} to a reference to `user:password`; if they are not needed, remove them by hand",
@@ -186,13 +188,13 @@ class _OpenUrl(File):
             return None
         present = host.value(self._file)
         if present is not None and present.kind == "file" and DIGEST.search(present.text):
-            raise _keep_digest(self.path, self.parameter)
+            raise _build_lost_digest_error(self.path, self.parameter)
         return super().plan_on(host, pending)
 
 
 @dataclass(frozen=True)
 class _PrivateUrl(Lines):
-    """An existing file keeps the mode that its administrator chose; only root can read a new one."""
+    """A file with a URL that has credentials. An existing file keeps its mode; only root can read a new one."""
 
     lines: tuple[tuple[str, str], ...] = field(repr=False)
     as_found: bool = False
@@ -227,5 +229,5 @@ class UrlVariables(Lines):
         for name, parameter in self.parameters:
             has_digest = re.compile(rf"(?m)^\s*(export\s+)?{name}=.*{DIGEST.pattern}".encode()).search
             if has_digest(before) and not has_digest(after):
-                raise _keep_digest(self.path, parameter)
+                raise _build_lost_digest_error(self.path, parameter)
         return after

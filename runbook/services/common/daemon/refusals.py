@@ -53,7 +53,7 @@ def steps_by_host(
     steps: Callable[[HostParameters, Flags], Sequence[Step]],
     others: Mapping[Role, FlagSource] | None = None,
 ) -> Callable[[HostParameters], Sequence[Step]]:
-    """Read a daemon on these hosts once. Return the function that gives the `steps` of one of them, unless refused.
+    """Read a daemon on all `hosts` once. Return a function that gives a host's `steps`, or its refusal.
 
     `others`: the daemons of other roles that share a znode with it.
     """
@@ -85,7 +85,7 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
     read = [host for host in hosts.selected() if host.name in daemons and not daemons[host.name].launch.problem]
     seen = {host.name: seen_from(hosts.site, host, daemons[host.name]) for host in read}
     if declaring := [name for name, flags in seen.items() if flags.declared]:
-        answers = hosts.only(*declaring).examine(lambda facts: _refusal_of_declared(facts, seen))
+        answers = hosts.only(*declaring).examine(lambda facts: _find_declared_refusal(facts, seen))
         for name, answer in answers.items():
             if answer is not None:
                 message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
@@ -94,11 +94,11 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
     return {name: moved for name, flags in daemons.items() if moved and flags.launch.process is None}
 
 
-def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple[str, str | None] | None:
+def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple[str, str | None] | None:
     """Return the message and the hint if the declared settings cannot be put in force on a host."""
     flags = daemons[host.name]
     try:
-        new = _new_flags(flags)
+        new = _select_new_flags(flags)
         known = flags.source.switches(host, flags.launch) if new else {}
         if known is not None:
             _require_accepted(new, known, flags, host)
@@ -112,7 +112,7 @@ def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple
     return None
 
 
-def _new_flags(flags: Flags) -> dict[str, Setting]:
+def _select_new_flags(flags: Flags) -> dict[str, Setting]:
     """Return the declared flags with which the daemon does not run yet."""
     return {
         name: setting
@@ -133,7 +133,10 @@ def _require_accepted(new: Mapping[str, Setting], known: Mapping[str, bool], fla
 
 
 def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Mapping[str, Flags]) -> None:
-    """Judge a new or stopped daemon by those that run: it joins their election, and shares their state."""
+    """Raise StepFailed if `edits` give a new or stopped daemon another identity flag than the running ones have.
+
+    It joins their election, and shares their state.
+    """
     names = {edit.name for edit in edits if flags.source.holds_state(edit.name)}
     for other in daemons.values():
         if other.running:
@@ -141,6 +144,7 @@ def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Ma
 
 
 def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: str) -> None:
+    """Raise StepFailed if `known` lacks the flag, or if the value does not fit its being a switch or not."""
     if name not in known:
         hint = "remove it; declare a flag of a later version after the upgrade"
         if similar := get_close_matches(name, known, 1, cutoff=0.85):  # a less similar flag means something else

@@ -1,4 +1,4 @@
-"""Compare flags that name machines by the machines, not by their spelling."""
+"""Compare flags that contain host names by the machines that they mean, not by their spelling."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ def same_machines(host: HostParameters, flag: str, value: str, other: str) -> bo
     A name that it cannot resolve equals only itself. Credentials in a URL are not compared.
     """
     if flag == "hostname":
-        return bool(value and other) and _resolved(host, value) == _resolved(host, other)
+        return bool(value and other) and _resolve_name(host, value) == _resolve_name(host, other)
     first, second = ZkUrl.parse(value), ZkUrl.parse(other)
     if not (first and second) or first.path != second.path or len(first.members) != len(second.members):
         return False
-    return _members(host, first) == _members(host, second)
+    return _resolve_members(host, first) == _resolve_members(host, second)
 
 
 def why_peers_miss(resolved: Mapping[str, Sequence[str]]) -> str:
@@ -58,20 +58,24 @@ def same_znode(host: HostParameters | None, url: str, other: str) -> bool:
         return False
     if not set(first.hosts).isdisjoint(second.hosts):
         return True
-    return host is not None and not _machines(host, first.hosts).isdisjoint(_machines(host, second.hosts))
+    return host is not None and not _resolve_machines(host, first.hosts).isdisjoint(
+        _resolve_machines(host, second.hosts)
+    )
 
 
-def _machines(host: HostParameters, names: Sequence[str]) -> set[str]:
-    return {_resolved(host, host.address) if is_relative(name) else _resolved(host, name, names) for name in names}
+def _resolve_machines(host: HostParameters, names: Sequence[str]) -> set[str]:
+    return {
+        _resolve_name(host, host.address) if is_relative(name) else _resolve_name(host, name, names) for name in names
+    }
 
 
-def _members(host: HostParameters, url: ZkUrl) -> set[tuple[str, str]]:
+def _resolve_members(host: HostParameters, url: ZkUrl) -> set[tuple[str, str]]:
     parts = (member.rpartition(":") for member in url.members)
-    return {(_resolved(host, name, url.hosts), port) for name, _, port in parts}
+    return {(_resolve_name(host, name, url.hosts), port) for name, _, port in parts}
 
 
-def _resolved(host: HostParameters, name: str, among: Sequence[str] = ()) -> str:
-    """Return the address of a name. The names that it is `among` are resolved with the same login."""
+def _resolve_name(host: HostParameters, name: str, among: Sequence[str] = ()) -> str:
+    """Return the address of `name` on `host`, or else `name` itself. One login resolves all names in `among`."""
     if is_numeric(name) or is_relative(name) or not (machine := addresses.machine_of(host, *(among or [name]))):
         return name
     ips = machine.resolve(name)

@@ -63,53 +63,55 @@ class Shell:
         self.places |= dict.fromkeys(variables, place)
 
     def command_of(self, text: str, place: str, arguments: Sequence[str] = ()) -> list[str]:
-        """Read a script as a new process would, and return its command."""
+        """Interpret a script as a new process would, updating the variables. Return the command that it ends with."""
         self.variables = self.environment
         self.command = [UNKNOWN]
         self._arguments = arguments
         self._exports_all = self._replaced = False
-        self._read(text, place, True, 0)
+        self._interpret_script(text, place, True, 0)
         return self.command
 
     def source(self, path: str, certain: bool = True, depth: int = 0) -> None:
-        """Read a file as `.` does. `certain`: whether the shell is known to reach that command."""
+        """Apply a file's assignments, as `.` does. `certain`: whether the shell is known to reach that command."""
         if path in self.files and depth < _DEPTH:
-            self._read(self.files[path], path, certain, depth + 1)
+            self._interpret_script(self.files[path], path, certain, depth + 1)
         elif path not in self.absent:
             self.complete = False
 
-    def _read(self, text: str, place: str, certain: bool, depth: int) -> None:
+    def _interpret_script(self, text: str, place: str, certain: bool, depth: int) -> None:
+        """Apply each reachable command of `text`, from the file `place`, to this state. Nothing is really run."""
         blocks: list[bool | None] = []  # whether each open block is entered; None if that is unknown
         succeeded: bool | None = None
-        for operator, words in _commands(text):
+        for operator, words in _split_commands(text):
             while words and _is_keyword(words[0]):
-                blocks = _after_keyword(words.pop(0), blocks, succeeded)
+                blocks = _apply_keyword(words.pop(0), blocks, succeeded)
             if not words or self._replaced or operator == "|":
                 continue
             if _opens_block(words):
                 blocks.append(None)
                 if words[0] == "for":
-                    self._forget(words[1:2], place)
+                    self._mark_unknown(words[1:2], place)
             elif words[0] in ("fi", "done", "esac", "}"):
                 del blocks[-1:]
             else:
                 is_reached = _is_reached(blocks, operator, succeeded)
                 if is_reached:
-                    self._execute(words, place, certain, depth)
-                    succeeded = self._test(words)
+                    self._interpret_command(words, place, certain, depth)
+                    succeeded = self._evaluate_file_test(words)
                 elif is_reached is None:
-                    self._execute(words, place, certain=False, depth=depth)
+                    self._interpret_command(words, place, certain=False, depth=depth)
                     succeeded = None
 
-    def _test(self, words: Sequence[str]) -> bool | None:
+    def _evaluate_file_test(self, words: Sequence[str]) -> bool | None:
         """Return the result of a test for a file; None for any other command."""
         match = _FILE_TEST.fullmatch(" ".join(words))
-        path = self._value(match[2]) if match else ""
+        path = self._expand_word(match[2]) if match else ""
         if match is None or (path not in self.files and path not in self.absent):
             return None
         return (path in self.files) != bool(match[1])
 
-    def _execute(self, words: list[str], place: str, certain: bool, depth: int) -> None:
+    def _interpret_command(self, words: list[str], place: str, certain: bool, depth: int) -> None:
+        """Apply one simple command to this state. Unless it is `certain` to run, what it sets becomes `UNKNOWN`."""
         if words[0].endswith(")") and "(" not in words[0][1:]:  # a pattern of `case`
             words = words[1:]
         self._assign_defaults(words, place, certain)
@@ -119,113 +121,117 @@ class Shell:
             case [] | ["export" | "readonly" | "declare" | "local", *_]:
                 exports = command[:1] == ["export"] or "-x" in words
                 for word in words:
-                    self._assign(word, place, certain, exports=exports)
+                    self._assign_variable(word, place, certain, exports=exports)
             case ["." | "source", file, *_]:
-                self._include(self._value(file), certain, depth)
+                self._source_or_forget(self._expand_word(file), certain, depth)
             case ["read", *names]:
-                self._forget(filter(str.isidentifier, names), place)
+                self._mark_unknown(filter(str.isidentifier, names), place)
             case ["unset", *names]:
-                self._unset(names, place, certain)
+                self._unset_variables(names, place, certain)
             case ["set", *options]:
-                self._set(options)
+                self._apply_set_options(options)
             case ["shift"] if certain:
                 self._arguments = self._arguments[1:]
             case ["shift", *_]:
                 self._arguments = [UNKNOWN]
             case ["eval", *_]:
-                self._forget_all()
+                self._mark_all_unknown()
                 self.command = [UNKNOWN]
             case _:
-                self._run(command, assignments, place, certain, depth)
+                self._record_command(command, assignments, place, certain, depth)
 
     def _assign_defaults(self, words: Sequence[str], place: str, certain: bool) -> None:
         """Make the assignments of each `${NAME:=default}` in a command."""
         for variable, default in re.findall(r"\$\{(\w+):?=([^}]*)\}", " ".join(words)):
-            self._assign(f"{variable}=${{{variable}:-{default}}}", place, certain, exports=False)
+            self._assign_variable(f"{variable}=${{{variable}:-{default}}}", place, certain, exports=False)
 
-    def _include(self, path: str, certain: bool, depth: int) -> None:
+    def _source_or_forget(self, path: str, certain: bool, depth: int) -> None:
         if path not in self.files and path not in self.absent:
-            self._forget_all()
+            self._mark_all_unknown()
         self.source(path, certain, depth)
 
-    def _unset(self, names: Sequence[str], place: str, certain: bool) -> None:
+    def _unset_variables(self, names: Sequence[str], place: str, certain: bool) -> None:
         if not certain:
-            self._forget(filter(str.isidentifier, names), place)
+            self._mark_unknown(filter(str.isidentifier, names), place)
             return
         for name in names:
             self.variables.pop(name, None)
 
-    def _set(self, options: Sequence[str]) -> None:
+    def _apply_set_options(self, options: Sequence[str]) -> None:
         if "--" in options:
             self._arguments = [UNKNOWN] * 9
             return
         for sign in re.findall(r"(?:^| )([-+])(?:o allexport|[a-z]*a)", " ".join(options)):
             self._exports_all = sign == "-"
 
-    def _run(self, command: list[str], assignments: Sequence[str], place: str, certain: bool, depth: int) -> None:
-        """Note a command that may be the daemon, with the `assignments` that precede it."""
+    def _record_command(
+        self, command: list[str], assignments: Sequence[str], place: str, certain: bool, depth: int
+    ) -> None:
+        """Store a command that may be the daemon in `self.command`, and export the `assignments` before it."""
         if command[0] in _NO_DAEMONS or command == ["exec"]:
             return
         self._replaced = command[0] == "exec"
         if self._replaced:
             command = command[1:]
         if certain:
-            self.command = [part for word in command for part in self._fields(word)]
+            self.command = [part for word in command for part in self._expand_and_split(word)]
         else:
             self.command = [UNKNOWN]
         is_passed_on = self._replaced or not depth  # in a sourced file, `A=1 b` sets A only for b
         for word in assignments:
-            self._assign(word, place, certain and is_passed_on, exports=True)
+            self._assign_variable(word, place, certain and is_passed_on, exports=True)
 
-    def _forget(self, names: Iterable[str], place: str) -> None:
+    def _mark_unknown(self, names: Iterable[str], place: str) -> None:
         for name in names:
-            self._assign(f"{name}=", place, certain=False, exports=False)
+            self._assign_variable(f"{name}=", place, certain=False, exports=False)
 
-    def _forget_all(self) -> None:
-        """Note that code which was not read may have set any variable."""
+    def _mark_all_unknown(self) -> None:
+        """Set all variables to `UNKNOWN` and clear `complete`: unread code may have set any of them."""
         self.complete = False
         self.variables = dict.fromkeys(self.variables, UNKNOWN)
 
-    def _assign(self, word: str, place: str, certain: bool, *, exports: bool) -> None:
+    def _assign_variable(self, word: str, place: str, certain: bool, *, exports: bool) -> None:
+        """Apply `NAME=value`, `NAME+=value` or a bare `NAME` to the variables, and export it if asked."""
         name = word = re.sub(r"""^(["'])(\w+=)""", r"\2\1", word)
         if match := _ASSIGNMENT.fullmatch(word):
             name, appends, text = match.groups()
-            value = self._value(text) if certain and not text.startswith("(") else UNKNOWN
+            value = self._expand_word(text) if certain and not text.startswith("(") else UNKNOWN
             self.variables[name] = (self.variables.get(name, "") if appends else "") + value
             self.places[name] = place
         elif "$" in word or "`" in word:
-            self._forget_all()
+            self._mark_all_unknown()
         if exports or self._exports_all:
             self.exported.add(name)
 
-    def _value(self, word: str) -> str:
-        return "".join(map(self._expanded, _PART.findall(word)))
+    def _expand_word(self, word: str) -> str:
+        return "".join(map(self._expand_part, _PART.findall(word)))
 
-    def _fields(self, word: str) -> list[str]:
+    def _expand_and_split(self, word: str) -> list[str]:
         """Expand a word of a command. The values of unquoted expansions are split at blanks."""
         if word.strip('"') in ("$@", "${@}", "$*"):
             return list(self._arguments)
         text = ""
         for part in _PART.findall(word):
-            value = self._expanded(part)
+            value = self._expand_part(part)
             text += re.sub(r"\s+", "\0", value) if part[0] in "$`" else value
         return list(filter(None, text.split("\0")))
 
-    def _expanded(self, part: str) -> str:
+    def _expand_part(self, part: str) -> str:
+        """Return the value of one character, quoted string or expansion; `UNKNOWN` if only a run would show it."""
         if len(part) == 1 or part[0] == "\\":
             return part[-1]
         if part[0] == "'":
             return part[1:-1]
         if part[0] == '"':
-            return re.sub(rf'\\[$`"\\]|{_EXPANSION}', lambda match: self._expanded(match[0]), part[1:-1])
+            return re.sub(rf'\\[$`"\\]|{_EXPANSION}', lambda match: self._expand_part(match[0]), part[1:-1])
         if match := re.fullmatch(r"(?:`|\$\()\s*(?:cat\s|<)\s*(\S+?)\s*[`)]", part):
-            path = self._value(match[1])
+            path = self._expand_word(match[1])
             return "" if path in self.absent else self.files.get(path, UNKNOWN).rstrip("\n")
         if match := re.fullmatch(r"\$\{?(\w+)(?::-(.*))?\}|[$](\w+)", part):
             name = match[1] or match[3]
             known = self.variables | {str(number): word for number, word in enumerate(self._arguments, start=1)}
             unset = "" if self.complete and name not in ("0", "HOSTNAME", "HOME", "USER", "PWD", "PATH") else UNKNOWN
-            return known.get(name, unset) or self._value(match[2] or "")
+            return known.get(name, unset) or self._expand_word(match[2] or "")
         return UNKNOWN
 
 
@@ -234,7 +240,7 @@ def _is_keyword(word: str) -> bool:
     return word in ("if", "then", "else", "elif", "do") or word.endswith("()")
 
 
-def _after_keyword(keyword: str, blocks: list[bool | None], succeeded: bool | None) -> list[bool | None]:
+def _apply_keyword(keyword: str, blocks: list[bool | None], succeeded: bool | None) -> list[bool | None]:
     """Return whether each open block is entered after a keyword. `succeeded`: the result of the last command."""
     if keyword == "if":
         return [*blocks, True]
@@ -244,7 +250,7 @@ def _after_keyword(keyword: str, blocks: list[bool | None], succeeded: bool | No
     if keyword == "then":
         return [*outer, is_entered and succeeded]
     if keyword == "else":
-        return [*outer, _negated(is_entered)]
+        return [*outer, _negate(is_entered)]
     if keyword == "elif":
         return [*outer, None]
     return blocks
@@ -260,7 +266,7 @@ def _is_reached(blocks: Sequence[bool | None], operator: str, succeeded: bool | 
     if operator == "&&":
         conditions.append(succeeded)
     elif operator == "||":
-        conditions.append(_negated(succeeded))
+        conditions.append(_negate(succeeded))
     if False in conditions:
         return False
     if None in conditions:
@@ -268,12 +274,12 @@ def _is_reached(blocks: Sequence[bool | None], operator: str, succeeded: bool | 
     return True
 
 
-def _negated(condition: bool | None) -> bool | None:
+def _negate(condition: bool | None) -> bool | None:
     return None if condition is None else not condition
 
 
-def _commands(text: str) -> Iterator[tuple[str, list[str]]]:
-    """Yield the words of each simple command, still quoted and without redirections, after the operator before it."""
+def _split_commands(text: str) -> Iterator[tuple[str, list[str]]]:
+    """Yield each simple command as the operator before it and its words, still quoted, without redirections."""
     words: list[str] = []
     operator, is_target = "", False
     uncommented = re.sub(r"(?m)^[ \t]*#.*", "", text)  # a backslash does not continue a comment

@@ -123,18 +123,18 @@ def is_satisfied(name: str, setting: Setting | None, flags: Flags) -> bool:
     """
     running = flags.running_value(name)
     if running is None:
-        return setting is None or _is_optional(name, setting.value, flags)
+        return setting is None or _may_stay_unset(name, setting.value, flags)
     if setting is None:
         return running == flags.source.implied.get(name)
     is_fallback = name not in flags.upcoming and flags.next_value(name) == running
     return _is_same_value(name, running, setting.value, flags) and not is_fallback
 
 
-def _is_optional(name: str, value: str, flags: Flags) -> bool:
-    """Return whether a flag that the process lacks may stay unset.
+def _may_stay_unset(name: str, value: str, flags: Flags) -> bool:
+    """Return whether the flag `name`, which the process lacks, need not be written with the desired `value`.
 
-    It may if `value` is the program's default. A flag without a default may if the daemon detects the value itself, and
-    another flag excludes it or the unit bypasses the start script.
+    A flag with a default need not if `value` equals that default. A flag without one need not if the daemon detects its
+    value itself (such as `ip`), and either a conflicting flag is set or the unit bypasses the start script.
     """
     default = flags.source.implied.get(name)
     if default is not None:
@@ -229,21 +229,23 @@ def _plan_own_addition(name: str, value: str | None, flags: Flags) -> list[Edit]
 
 
 def _plan_own_change(name: str, value: str, current: ConfiguredFlag, flags: Flags) -> list[Edit]:
-    """Return the edit that gives an own setting a new value; none if the place that sets it may stay as it is.
+    """Return the edits (none or one) that change an own setting from its `current` value to `value`.
 
-    Raises StepFailed if that place cannot be changed or overridden, or would lose the credentials in a URL.
+    The edit goes to the setting's default place (its home) if it is set there, and else to `_plan_outside_home`. None
+    is needed if a start script computes an acceptable value, or reads the URL from /etc/mesos/zk. Raises StepFailed if
+    the current place cannot be changed or overridden, or if a URL would lose its credentials.
     """
-    home = flags.source.home(name, value)
-    is_home = _is_at_home(home, current, flags)
-    if _reads_home_files(flags) and not is_home and _may_stay_computed(name, value, flags):
+    home_edit = flags.source.home(name, value)
+    is_set_at_home = _is_at_home(home_edit, current, flags)
+    if _reads_home_files(flags) and not is_set_at_home and _may_stay_computed(name, value, flags):
         return []
-    refers_to_url_file = home.text is None
-    loses_digest = _extract_credentials(current.value) and not _extract_credentials(value)
-    if is_home and not (loses_digest and refers_to_url_file):
-        return [home]  # a step guards the credentials in its own file
-    if refers_to_url_file and _comes_from_url_file(current, flags):
+    home_reads_zk_file = home_edit.text is None
+    drops_credentials = _extract_credentials(current.value) and not _extract_credentials(value)
+    if is_set_at_home and not (drops_credentials and home_reads_zk_file):
+        return [home_edit]  # a step guards the credentials in its own file
+    if home_reads_zk_file and _comes_from_url_file(current, flags):
         return []  # the other place takes the URL from that file, which is written
-    if loses_digest:
+    if drops_credentials:
         raise _build_refusal(name, value, current, flags)
     return _plan_outside_home(name, value, current, flags)
 

@@ -105,12 +105,12 @@ class ZnodeFlag:
         return f"{self.daemon} {verb} --{self.name}={without_digest(self.url)}"
 
     def require_same(self, *, changes: bool) -> None:
-        """Raise StepFailed if the daemon itself must not get the desired URL.
+        """Raise StepFailed if the desired URL would, or might, move this daemon to another znode.
 
         `changes`: its URL is about to be written, or it is about to be restarted.
         """
         if (self.runs and self.is_elsewhere) or self.leaves_state:
-            raise _refusal([self])
+            raise _build_other_znode_error([self])
         if changes and self.parameter == MARATHON and not self.runs and self.flags.is_computed(self.name):
             raise StepFailed(
                 f"could not determine the znode in --{self.name} of {self.daemon}, which has its state",
@@ -124,30 +124,30 @@ class ZnodeFlag:
 
 
 def refusal_of_cluster(hosts: Hosts, read: Mapping[str, Flags], others: Mapping[Role, FlagSource]) -> StepFailed | None:
-    """Return why no daemon may be configured for, or started on, the znodes of the parameters; None if it may.
+    """Return the error if daemons must not be configured or started for the parameters' znodes; else None.
 
     `read`: the daemons of one role, by host name. `others`: further roles, read only if one of `read` would move.
     """
-    flags = list(_znode_flags(hosts.site, read))
+    flags = list(_list_znode_flags(hosts.site, read))
     if not any(flag.is_elsewhere for flag in flags):
         return None
-    return _judged(hosts.site, [*flags, *_ask(hosts, others)])
+    return _find_first_refusal(hosts.site, [*flags, *_read_znode_flags(hosts, others)])
 
 
 def refusal_of_move(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> StepFailed | None:
-    """Like `refusal_of_cluster`, before a file that all these daemons may read gets another znode."""
-    return _judged(hosts.site, _ask(hosts, sources), moves=True)
+    """Read all daemons of `sources`. Return the error if a file that they share must not get another znode."""
+    return _find_first_refusal(hosts.site, _read_znode_flags(hosts, sources), moves=True)
 
 
-def _ask(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> list[ZnodeFlag]:
+def _read_znode_flags(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> list[ZnodeFlag]:
     flags: list[ZnodeFlag] = []
     for role, source in sources.items():
         members = replace(hosts, members=tuple(hosts.site.having(role)))
-        flags += _znode_flags(hosts.site, Flags.ask(source, members))
+        flags += _list_znode_flags(hosts.site, Flags.ask(source, members))
     return flags
 
 
-def _znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[ZnodeFlag]:
+def _list_znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[ZnodeFlag]:
     urls = {MESOS: site.mesos_zk, MARATHON: site.marathon_zk}
     for host in site.hosts:
         if host.name in daemons:
@@ -155,30 +155,34 @@ def _znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[ZnodeFlag
             yield from (ZnodeFlag(daemon, name, urls[parameter]) for name, parameter in daemon.source.znodes.items())
 
 
-def _judged(site: Site, flags: Sequence[ZnodeFlag], *, moves: bool = False) -> StepFailed | None:
+def _find_first_refusal(site: Site, flags: Sequence[ZnodeFlag], *, moves: bool = False) -> StepFailed | None:
     for parameter in (MESOS, MARATHON):
         group = [flag for flag in flags if flag.parameter == parameter]
-        if refusal := _refusal_of_znode(site, parameter, group, moves=moves):
+        if refusal := _find_znode_refusal(site, parameter, group, moves=moves):
             return refusal
     return None
 
 
-def _refusal_of_znode(site: Site, parameter: str, flags: Sequence[ZnodeFlag], *, moves: bool) -> StepFailed | None:
-    """Judge the flags that must name the znode of one parameter."""
+def _find_znode_refusal(site: Site, parameter: str, flags: Sequence[ZnodeFlag], *, moves: bool) -> StepFailed | None:
+    """Return the error if the daemons in `flags` must not get the znode of `parameter`; else None.
+
+    `moves`: a file that they share is about to get that znode.
+    """
     elsewhere = [flag for flag in flags if flag.is_elsewhere]
     if running := [flag for flag in elsewhere if flag.runs]:
-        return _refusal(running)
+        return _build_other_znode_error(running)
     if any(flag.runs and not flag.is_unknown for flag in flags):
         return None  # the cluster runs on the desired znode, so a file with another one is drift
     if parameter == MARATHON:
         behind = [flag for flag in elsewhere if _has_state(site, flag)]
-        return _refusal(behind) if behind else None
+        return _build_other_znode_error(behind) if behind else None
     if moves or elsewhere:
-        return _refusal_of_unknown(parameter, flags)
+        return _find_unknown_znode_refusal(parameter, flags)
     return None
 
 
-def _refusal_of_unknown(parameter: str, flags: Sequence[ZnodeFlag]) -> StepFailed | None:
+def _find_unknown_znode_refusal(parameter: str, flags: Sequence[ZnodeFlag]) -> StepFailed | None:
+    """Return an error that names the daemons whose znode is unknown; None if there are none."""
     unknown = [flag.daemon for flag in flags if flag.is_unknown]
     if not unknown:
         return None
@@ -206,7 +210,8 @@ def _has_state(site: Site, flag: ZnodeFlag) -> bool:
         return is_installed
 
 
-def _refusal(flags: Sequence[ZnodeFlag]) -> StepFailed:
+def _build_other_znode_error(flags: Sequence[ZnodeFlag]) -> StepFailed:
+    """Return the error for daemons that use another znode than the desired one. It names the first."""
     flag = flags[0]
     others = f" (likewise {plural(len(flags) - 1, 'other daemon')})" if flags[1:] else ""
     effect = "there Marathon has none of its apps"

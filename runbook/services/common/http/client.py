@@ -100,7 +100,7 @@ class Answer:
     def json(self) -> Any:
         """Return the parsed body. Raises `UnexpectedAnswer` if it is not JSON."""
         try:
-            return _decoded(self.body)
+            return _decode_json(self.body)
         except ValueError as error:
             raise UnexpectedAnswer(
                 f"{self.url} answered {self.status} with something other than JSON: {self.excerpt()}",
@@ -111,7 +111,7 @@ class Answer:
     def json_or_none(self) -> Any:
         """Return the parsed body; None if it is not JSON."""
         try:
-            return _decoded(self.body)
+            return _decode_json(self.body)
         except ValueError:
             return None
 
@@ -138,7 +138,7 @@ class HttpClient(ABC):
         """Close the connections."""
 
 
-def _private_ca_context() -> ssl.SSLContext:
+def _build_private_ca_context() -> ssl.SSLContext:
     """Return a context that verifies chain, address and validity, but not the strict profile of RFC 5280.
 
     That profile, the default since Python 3.13, demands extensions such as the authority key identifier. Certificates
@@ -183,7 +183,7 @@ class Endpoint(HttpClient):
             maxsize=_KEPT,
             cert_reqs="CERT_REQUIRED" if verify else "CERT_NONE",
             ca_certs=DEFAULT_CA_BUNDLE_PATH if verify is True else verify or None,
-            ssl_context=_private_ca_context() if isinstance(verify, str) else None,
+            ssl_context=_build_private_ca_context() if isinstance(verify, str) else None,
         )
         self._responses: set[BaseHTTPResponse] = set()  # that are being read
 
@@ -200,7 +200,7 @@ class Endpoint(HttpClient):
     @property
     def address(self) -> str:
         """`host:port` of the base URL; the port is that of the scheme if the URL has none."""
-        return _origin(urlsplit(self.url))
+        return _format_origin(urlsplit(self.url))
 
     def get(self, path: str, **options: Any) -> Answer:
         """Send a GET request; `options` are those of `request`."""
@@ -226,8 +226,10 @@ class Endpoint(HttpClient):
         """
         deadline = time.monotonic() + self.timeouts.whole
         content = {"params": params, "json": body, "data": data, "headers": headers}
-        with self._follow(method, path, deadline, None, expect=expect, elsewhere=elsewhere, **content) as response:
-            return self._read(response, deadline)
+        with self._follow_redirects(
+            method, path, deadline, None, expect=expect, elsewhere=elsewhere, **content
+        ) as response:
+            return self._read_answer(response, deadline)
 
     @contextmanager
     def stream(
@@ -246,8 +248,8 @@ class Endpoint(HttpClient):
         """
         deadline = time.monotonic() + self.timeouts.whole  # for redirects and errors
         options: dict[str, Any] = {"params": params, "headers": headers, "elsewhere": elsewhere}
-        with self._follow("GET", path, deadline, pause, **options) as response:
-            yield self._lines(response, pause or self.timeouts.read)
+        with self._follow_redirects("GET", path, deadline, pause, **options) as response:
+            yield self._stream_lines(response, pause or self.timeouts.read)
 
     @contextmanager
     def download(self, path: str, *, elsewhere: bool = False) -> Iterator[Iterator[bytes]]:
@@ -256,11 +258,11 @@ class Endpoint(HttpClient):
         The total time is unlimited. Redirects and errors as in `request`.
         """
         deadline = time.monotonic() + self.timeouts.whole  # for redirects and errors
-        with self._follow("GET", path, deadline, None, elsewhere=elsewhere) as response:
-            yield self._chunks(response, self.timeouts.read)
+        with self._follow_redirects("GET", path, deadline, None, elsewhere=elsewhere) as response:
+            yield self._stream_chunks(response, self.timeouts.read)
 
     @contextmanager
-    def _follow(
+    def _follow_redirects(
         self,
         method: str,
         path: str,
@@ -271,33 +273,36 @@ class Endpoint(HttpClient):
         elsewhere: bool,
         **content: Any,
     ) -> Iterator[BaseHTTPResponse]:
-        """Follow redirects until an answer has an expected status, and yield it with its body unread."""
+        """Send the request, and follow redirects until the status is expected. Yield the response, its body unread."""
         url: str = self.url + path
         for _ in range(_MAX_HOPS):
-            with self._open(method, url, pause, **content) as response:
+            with self._open_response(method, url, pause, **content) as response:
                 if response.status in expect:
                     yield response
                     return
-                answer = self._read(response, deadline)
-            url = self._redirect(answer, method, elsewhere)
+                answer = self._read_answer(response, deadline)
+            url = self._find_redirect_target(answer, method, elsewhere)
             content["params"] = None  # the Location contains the query, or omits it deliberately
             if answer.status == 303:
                 method, content = "GET", {"headers": content.get("headers")}
         raise UnexpectedAnswer(
-            f"{self._service(self.url + path)} redirects more than {_MAX_HOPS} times, last to {redact_url(url)}",
+            f"{self._describe_service(self.url + path)} redirects more than {_MAX_HOPS} times, "
+            f"last to {redact_url(url)}",
             "look for two services that redirect to each other",
         )
 
     @contextmanager
-    def _open(self, method: str, url: str, pause: float | None = None, **content: Any) -> Iterator[BaseHTTPResponse]:
+    def _open_response(
+        self, method: str, url: str, pause: float | None = None, **content: Any
+    ) -> Iterator[BaseHTTPResponse]:
         """Send one request and yield the response, its body unread. Library exceptions become named errors."""
-        auth = self._auth if self._trusts(urlsplit(url)) else None
+        auth = self._auth if self._may_send_credentials(urlsplit(url)) else None
         silence = pause or self.timeouts.read
         try:
-            request = _prepared(method, url, auth, **content)
-            execution = self._record(request, content.get("json"))
+            request = _prepare_request(method, url, auth, **content)
+            execution = self._record_request(request, content.get("json"))
             try:
-                response = self._send(request, silence)
+                response = self._send_request(request, silence)
             except _NOT_CONNECTED:
                 if execution is not None:
                     execution.end_unrun("no connection")
@@ -312,29 +317,29 @@ class Endpoint(HttpClient):
                 response.close()  # closes the connection as well, unless the answer was read to its end
                 response.release_conn()
         except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
-            raise self._named_error(error, url, silence) from error
+            raise self._convert_error(error, url, silence) from error
         except TunnelFailed as error:
-            raise type(error)(f"{self._service(url)}: {error.message}", error.hint) from error
+            raise type(error)(f"{self._describe_service(url)}: {error.message}", error.hint) from error
 
-    def _record(self, request: requests.PreparedRequest, body: Any) -> recording.NewExecution | None:
-        """Record a request that may change something, before it is sent."""
+    def _record_request(self, request: requests.PreparedRequest, body: Any) -> recording.NewExecution | None:
+        """Add a request to the run's record before it is sent, and return the entry; None if it only reads."""
         if request.method in _READING:
             return None
         has_data = body is None and request.body is not None
         line = f"{request.method} {redact_url(str(request.url))}"
         return recording.requesting(self.name or self.address, line, body, has_data=has_data)
 
-    def _send(self, request: requests.PreparedRequest, silence: float) -> BaseHTTPResponse:
+    def _send_request(self, request: requests.PreparedRequest, silence: float) -> BaseHTTPResponse:
         """Send a request, and return the response when its headers have arrived."""
         url = str(request.url)
         parts = urlsplit(url)
         subject = f"{request.method} {parts.path}"
-        with trace.span(_origin(parts), lambda: subject, f"an answer to {subject}") as span:
+        with trace.span(_format_origin(parts), lambda: subject, f"an answer to {subject}") as span:
             response = self._pools.connection_from_url(url).urlopen(
                 str(request.method),
                 request.path_url,
                 request.body,
-                _header_lines(request.headers),
+                _split_accept_header(request.headers),
                 retries=False,
                 redirect=False,
                 assert_same_host=False,
@@ -345,12 +350,13 @@ class Endpoint(HttpClient):
         response.url = url
         return response
 
-    def _trusts(self, parts: SplitResult) -> bool:
+    def _may_send_credentials(self, parts: SplitResult) -> bool:
         """Return whether a URL may get the credentials: one of this service, and no step down from HTTPS."""
         weaker = parts.scheme == "http" and self.url.startswith("https:")
-        return not weaker and (_origin(parts) == self.address or _origin(parts) in self._peers)
+        return not weaker and (_format_origin(parts) == self.address or _format_origin(parts) in self._peers)
 
-    def _read(self, response: BaseHTTPResponse, deadline: float) -> Answer:
+    def _read_answer(self, response: BaseHTTPResponse, deadline: float) -> Answer:
+        """Read the whole body, and return the answer. Raises EndpointTimeout after `deadline`."""
         # Opening the connection may include the login of a tunnel, which has its own time limit.
         deadline = max(deadline, connected_at(response) + self.timeouts.whole)
         chunks = []
@@ -359,39 +365,39 @@ class Endpoint(HttpClient):
             chunks.append(chunk)
             if time.monotonic() > deadline:
                 raise EndpointTimeout(
-                    f"{self._service(str(response.url))}: the answer was not complete after {self.timeouts.whole:g} s",
+                    f"{self._describe_service(str(response.url))}: the answer was not complete after "
+                    f"{self.timeouts.whole:g} s",
                     "check the load of the host and of the network; a large cluster may need a longer limit",
                 )
         return Answer(redact_url(str(response.url)), response.status, response.headers, b"".join(chunks))
 
-    def _lines(self, response: BaseHTTPResponse, silence: float) -> Iterator[bytes]:
+    def _stream_lines(self, response: BaseHTTPResponse, silence: float) -> Iterator[bytes]:
         rest = b""
-        for chunk in self._chunks(response, silence):
+        for chunk in self._stream_chunks(response, silence):
             *lines, rest = (rest + chunk).split(b"\n")
             yield from (line.removesuffix(b"\r") for line in lines)
         if rest:
             yield rest
 
-    def _chunks(self, response: BaseHTTPResponse, silence: float) -> Iterator[bytes]:
+    def _stream_chunks(self, response: BaseHTTPResponse, silence: float) -> Iterator[bytes]:
         try:
             while chunk := response.read1(_CHUNK, decode_content=True):
                 yield chunk
         except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
-            raise self._named_error(error, str(response.url), silence) from error
+            raise self._convert_error(error, str(response.url), silence) from error
 
     # redirects and errors
 
-    def _redirect(self, answer: Answer, method: str, elsewhere: bool) -> str:
-        """Return the URL that a redirect leads to. Raises an error for other answers, and for redirects that must not
-        be followed."""
+    def _find_redirect_target(self, answer: Answer, method: str, elsewhere: bool) -> str:
+        """Return the URL that a redirect leads to. Raises for other answers, and for unsafe redirects."""
         if answer.status not in _REDIRECTS or "location" not in answer.headers:
-            self._refuse(answer, method)
+            self._raise_for_status(answer, method)
         location = answer.headers["location"]
-        message = f"{self._service(answer.url)} redirects to {redact_url(location)}"
+        message = f"{self._describe_service(answer.url)} redirects to {redact_url(location)}"
         try:
             target = urljoin(answer.url, location)  # `//host:port` keeps the scheme
             parts = urlsplit(target)
-            origin = _origin(parts) if parts.scheme in ("http", "https") and parts.hostname else None
+            origin = _format_origin(parts) if parts.scheme in ("http", "https") and parts.hostname else None
         except ValueError:  # an invalid port or bracket
             origin = None
         if origin is None:
@@ -404,20 +410,20 @@ class Endpoint(HttpClient):
             raise UnexpectedAnswer(message, "send the request to that address", answer=answer)
         return target
 
-    def _refuse(self, answer: Answer, method: str) -> NoReturn:
-        message = f"{self._service(answer.url)} answered {answer.status} to {method}: {answer.excerpt()}"
+    def _raise_for_status(self, answer: Answer, method: str) -> NoReturn:
+        message = f"{self._describe_service(answer.url)} answered {answer.status} to {method}: {answer.excerpt()}"
         if answer.status == 503:
             hint = "it is starting, recovering or has no leader: wait, then read its log"
             raise NotReady(message, hint, answer=answer)
-        raise UnexpectedAnswer(message, _hint(answer), answer=answer)
+        raise UnexpectedAnswer(message, _choose_hint(answer), answer=answer)
 
-    def _service(self, url: str) -> str:
+    def _describe_service(self, url: str) -> str:
         """Return the service at `url` for messages: name and URL, or only the URL after a redirect elsewhere."""
         shown = redact_url(url)
-        own = self.name is not None and _origin(urlsplit(url)) == self.address
+        own = self.name is not None and _format_origin(urlsplit(url)) == self.address
         return f"{self.name} ({shown})" if own else shown
 
-    def _named_error(self, error: BaseException, url: str, silence: float) -> ServiceError:
+    def _convert_error(self, error: BaseException, url: str, silence: float) -> ServiceError:
         """Convert an exception from requests or urllib3 to a named error. They nest the cause in several ways."""
         causes = []
         cause: BaseException | None = error
@@ -429,9 +435,9 @@ class Endpoint(HttpClient):
             for kinds, named, message, hint in _ERRORS
             if any(isinstance(cause, kinds) for cause in causes)
         )
-        values = {"reason": _reason(causes), "connect": self.timeouts.connect, "silence": silence}
+        values = {"reason": _find_innermost_message(causes), "connect": self.timeouts.connect, "silence": silence}
         blamed = name_hosts(urlsplit(url).hostname or "")
-        return named(f"{self._service(url)}{message.format(**values)}", hint).blaming(*blamed)
+        return named(f"{self._describe_service(url)}{message.format(**values)}", hint).blaming(*blamed)
 
 
 _FAILURE = re.compile(r"(?:\S+: )?(?P<service>\S+) on (?P<host>\S+) \(https?://[^/]+:(?P<port>\d+)/\S*\)(?P<cause>.*)")
@@ -504,7 +510,7 @@ _ERRORS: tuple[tuple[tuple[type[BaseException], ...], type[ServiceError], str, s
 _LARGE = 1 << 20  # bytes
 
 
-def _decoded(document: bytes) -> Any:
+def _decode_json(document: bytes) -> Any:
     """Return the value of a JSON document. Raises ValueError."""
     # JSON has no reference cycles, and for a large document garbage collection takes longer than decoding.
     # The switch is the whole process's, so only one thread may use it.
@@ -520,7 +526,7 @@ def _decoded(document: bytes) -> Any:
             gc.enable()
 
 
-def _prepared(
+def _prepare_request(
     method: str,
     url: str,
     auth: AuthBase | None,
@@ -529,6 +535,7 @@ def _prepared(
     data: bytes | Iterator[bytes] | None = None,
     headers: Mapping[str, str] | None = None,
 ) -> requests.PreparedRequest:
+    """Return the request with the default headers, its body and its credentials. Nothing is sent."""
     request = requests.PreparedRequest()
     request.prepare_method(method)
     request.prepare_url(url, params)
@@ -537,7 +544,7 @@ def _prepared(
     return auth(request) if auth else request
 
 
-def _header_lines(headers: Mapping[str, str]) -> HTTPHeaderDict:
+def _split_accept_header(headers: Mapping[str, str]) -> HTTPHeaderDict:
     """Return the headers with one `Accept` line per media type."""
     lines = HTTPHeaderDict(headers)
     for media_type in lines.pop("Accept").split(","):
@@ -545,7 +552,7 @@ def _header_lines(headers: Mapping[str, str]) -> HTTPHeaderDict:
     return lines
 
 
-def _reason(causes: list[BaseException]) -> str:
+def _find_innermost_message(causes: list[BaseException]) -> str:
     """Return the innermost message in the chain of causes: that of the operating system or of the peer."""
     for cause in reversed(causes):
         if isinstance(cause, OSError) and cause.strerror:
@@ -567,11 +574,12 @@ def redact_url(url: str) -> str:
     return f"{scheme}{slashes}{authority.rpartition('@')[2]}{slash}{path}"
 
 
-def _origin(parts: SplitResult) -> str:
+def _format_origin(parts: SplitResult) -> str:
     return f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
 
 
-def _hint(answer: Answer) -> str:
+def _choose_hint(answer: Answer) -> str:
+    """Return the hint for an answer with an unexpected status."""
     match answer.status:
         case 401 | 403:
             return "set the credentials of this service as a secret reference in the parameters, or correct them"

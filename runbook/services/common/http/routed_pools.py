@@ -23,6 +23,7 @@ class _PlainConnection(HTTPConnection):
         self.opened_at = 0.0
 
     def _new_conn(self) -> socket.socket:
+        """Open the socket through the host's route, and set `opened_at`. Raises urllib3's own errors."""
         assert isinstance(self.timeout, int | float)
         try:
             opened = self._opener(self.host, self.port, self.timeout)

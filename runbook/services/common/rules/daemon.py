@@ -42,7 +42,7 @@ _KILL = 9
 
 @dataclass(frozen=True)
 class HostDaemon:
-    """A daemon in one reading of its host; each kind is a subclass. What reads the host raises FactUnknown."""
+    """A daemon in one reading of its host; each kind is a subclass. Members that read the host raise FactUnknown."""
 
     cluster: ClusterReading = field(repr=False)
     host: HostFacts = field(repr=False)
@@ -65,17 +65,17 @@ class HostDaemon:
 
     @property
     def site(self) -> Site:
-        """The parameters as its host has them."""
+        """The parameters, with the overrides of this host."""
         return self.cluster.site.on(self.host.name)
 
     @property
     def program(self) -> str:
-        """The name under which it logs."""
+        """The name under which the daemon logs."""
         return self.name
 
     @property
     def ports(self) -> tuple[int, ...]:
-        """The ports that the parameters give it; the first is that of its clients."""
+        """The daemon's ports in the parameters; the first is for its clients."""
         return ()
 
     @cached_property
@@ -85,19 +85,19 @@ class HostDaemon:
 
     @cached_property
     def own_process(self) -> ProcessDetails | None:
-        """Its process on the host itself."""
+        """The daemon's process on the host itself; None if it is down or has a container."""
         if self.container is not None:
             return None
         return self._search.process()
 
     @cached_property
     def container(self) -> DaemonContainer | None:
-        """Its container, also a stopped one; None if it is installed on the host."""
+        """The daemon's container, even a stopped one; None if the daemon is installed on the host."""
         return daemon_containers(self.site, self._search.host, [self.role]).get(self.role)
 
     @property
     def process(self) -> ProcessDetails | None:
-        """Its process, on the host or in its container; None if it is down."""
+        """The daemon's process, on the host or in its container; None if it is down."""
         return self.container.process if self.container else self.own_process
 
     @property
@@ -110,7 +110,7 @@ class HostDaemon:
 
     @cached_property
     def unit_name(self) -> str:
-        """The service that has started it, or else the usual one."""
+        """The name of the unit that started the daemon, or else the usual name."""
         if self.own_process is None:
             return self.name
         return self._search.owner(self.own_process) or self.name
@@ -126,25 +126,25 @@ class HostDaemon:
 
     @property
     def exit_status(self) -> int:
-        """How the last process of its unit ended, as a shell tells it: 128 and the number of a signal."""
+        """The exit status of the unit's last process; as in a shell, 128 plus the number of a fatal signal."""
         status = int(self.unit_property("ExecMainStatus") or 0)
         return status + 128 if self.unit_property("ExecMainCode") in _BY_SIGNAL else status
 
     @property
     def was_killed(self) -> bool:
-        """Whether it is down because of SIGKILL, which systemd did not send for a time limit."""
+        """Whether the daemon is down because of a SIGKILL that systemd did not send for a time limit."""
         return self.process is None and self.exit_status == 128 + _KILL and self.unit_property("Result") != "timeout"
 
     @property
     def is_restarting(self) -> bool:
-        """Whether it is down, and systemd or Docker is about to start it again."""
+        """Whether the daemon is down, and systemd or Docker is about to start it again."""
         if self.container:
             return self.container.is_restarting
         return self.process is None and self.unit is not None and self.unit.active == "activating"
 
     @property
     def has_ended(self) -> bool:
-        """Whether it is down although nobody has asked it to stop."""
+        """Whether the daemon is down although nobody asked it to stop."""
         if self.process is not None:
             return False
         if self.is_restarting:
@@ -159,7 +159,7 @@ class HostDaemon:
 
     @property
     def state(self) -> str:
-        """What its unit or its container shows, as evidence."""
+        """A description of the state of the daemon's container, unit or process, for use as evidence."""
         if self.container:
             return str(self.container)
         if self.unit is None:
@@ -176,12 +176,12 @@ class HostDaemon:
 
     @property
     def is_installed(self) -> bool:
-        """Whether the host has something that could start it."""
+        """Whether the daemon has a process, a container or a start command on the host."""
         return bool(self.process or self.container or self.start_command)
 
     @property
     def start_command(self) -> str:
-        """The command that starts it on its host; empty if the host has none."""
+        """The shell command that starts the daemon on its host; empty if there is none."""
         if self.container:
             if self.container.details is None:
                 return f"systemctl start {shlex.quote(self.container.name.removeprefix('of '))}"
@@ -213,19 +213,20 @@ class HostDaemon:
 
     @classmethod
     def unless_refused(cls, cluster: ClusterReading, finding: Finding, host: str, is_alone: bool) -> Finding:
-        """Return a finding that offers an apply of its chapter; without that command if the chapter would refuse it.
+        """Return `finding`, which offers an apply of the chapter; without that command if it would be refused.
 
         `is_alone`: the apply selects only `host`. If the guard cannot be asked, the apply stays: it asks again itself.
         """
         if not any(member.name == host and not member.read_only for member in cluster.site.having(cls.role)):
             return finding
         try:
-            refusal = cls(cluster, cluster.host(host))._refusal_of_apply(is_alone)
+            refusal = cls(cluster, cluster.host(host))._find_apply_refusal(is_alone)
         except RunbookError:
             return finding
         return finding if refusal is None else without_apply(finding, refusal)
 
-    def _refusal_of_apply(self, is_alone: bool) -> CheckOutcome | None:
+    def _find_apply_refusal(self, is_alone: bool) -> CheckOutcome | None:
+        """Return the failed check at which an apply of the chapter would stop on this host; None if there is none."""
         if self.container:
             return CheckOutcome(False, "the runbook does not change a daemon in a container", hint=BY_HAND)
         support = daemon_support(self.site, self.site.host(self.host.name), self.host)
@@ -236,11 +237,11 @@ class HostDaemon:
         return refused_apply(self.cluster, type(self), self.host.name, is_alone)
 
     def require_former_state(self) -> None:
-        """Raise RunbookError unless a start only resumes its work. Unlike a chapter, a hint founds no new cluster."""
+        """Raise RunbookError if a start might found a new cluster instead of resuming. By default, do nothing."""
 
     @property
     def manual_job(self) -> str:
-        """The file that keeps Upstart from starting it at boot; empty if there is none. Source: init(5)."""
+        """The file that keeps Upstart from starting the daemon at boot; empty if there is none. Source: init(5)."""
         if self.host.need(Platform()).has_systemd:
             return ""
         files = self.host.existing(FileText(f"/etc/init/{self.name}.{suffix}") for suffix in ("override", "conf"))
@@ -250,7 +251,7 @@ class HostDaemon:
         return ""
 
     def why_not_at_boot(self) -> str:
-        """Return the evidence that a reboot would leave it down; empty if there is none."""
+        """Return the evidence that the daemon would stay down after a reboot; empty if there is none."""
         if self.container:
             if self.container.details is None or self.container.starts_at_boot(self.host):
                 return ""
@@ -262,14 +263,14 @@ class HostDaemon:
         return f"{self.unit_name}.service is {enablement}" if enablement.startswith(("disabled", "masked")) else ""
 
     def finding(self, cause: KnownCause, evidence: str, **values: object) -> Finding:
-        """Return a finding about it. Its texts may use `{unit}`, `{program}`, `{chapter}` and `{port}`."""
+        """Return a finding about this daemon. Its texts may use `{unit}`, `{program}`, `{chapter}` and `{port}`."""
         known = {"unit": self.unit_name, "program": self.program, "chapter": self.chapter}
         known["port"] = str(next(iter(self.ports), ""))
         return cause.finding(self.host.name, evidence, **{**known, **values})  # type: ignore[arg-type]
 
     @property
     def manual_start(self) -> str:
-        """The start that a finding prints."""
+        """The start command that a finding prints."""
         return self.start_command
 
     @property
@@ -278,23 +279,24 @@ class HostDaemon:
         return False
 
     def then_start(self, finding: Finding, repair: str = "", *, writes: tuple[str, ...] = ()) -> Finding:
-        """Return a finding whose command is `repair` on the host, followed by the start if the daemon is down.
+        """Return a copy of `finding` whose command is `repair`, followed by the start if the daemon is down.
 
-        That needs the preconditions of its chapter, for which the files in `writes` count as correct. Without them the
-        repair is no command either: systemd may start the daemon as soon as it is made.
+        Without either, the command is an apply of the chapter. A start needs the chapter's preconditions, for which the
+        files in `writes` count as correct. If they fail, the repair is not offered either: systemd may start the daemon
+        right after it.
         """
         start = ""
         if self.process is None:
-            if refusal := self._refusal(writes):
-                return self._withheld(finding, refusal, repair)
+            if refusal := self._explain_unsafe_start(writes):
+                return self._withhold_start(finding, refusal, repair)
             if repair or not self.prefers_chapter:
                 start = self.manual_start
         if command := " && ".join(filter(None, [repair, start])):
             return replace(finding, command=command, command_host=self.host.name)
         return replace(finding, command=ApplyCommand(self.chapter, self.host.name), command_host="")
 
-    def _refusal(self, writes: tuple[str, ...]) -> str:
-        """Return why no start is printed; empty if one is."""
+    def _explain_unsafe_start(self, writes: tuple[str, ...]) -> str:
+        """Return why a start of the daemon must not be offered; empty if it may."""
         if self.container and self.container.rivals:
             return f"several containers match: {', '.join([self.container.name, *self.container.rivals])}"
         if self.container and self.guard_needs_files:
@@ -308,8 +310,8 @@ class HostDaemon:
             return ""
         return "; ".join(filter(None, [outcome.text, outcome.hint])) or "its chapter refuses the start"
 
-    def _withheld(self, finding: Finding, refusal: str, repair: str) -> Finding:
-        """Return a finding whose command changes nothing: the plan of the chapter, if that can start the daemon."""
+    def _withhold_start(self, finding: Finding, refusal: str, repair: str) -> Finding:
+        """Return a copy of `finding` that warns against a start. Its command only reads, such as a plan."""
         warning = f"do not start {self.program} yet: {mask(' '.join(refusal.split()))}"
         later = f"Only then: {finding.hint}"
         if repair:
@@ -338,7 +340,7 @@ RuleMaker = Callable[[type[HostDaemon]], Rule]
 def daemon_rule(
     title: str, *causes: KnownCause, foresees: bool = False
 ) -> Callable[[Callable[[HostDaemon], Iterable[Finding]]], RuleMaker]:
-    """Declare a rule for any daemon. The result makes the rule for one kind of daemon."""
+    """Return a decorator that turns a function of a daemon into a factory of rules, one per kind of daemon."""
 
     def declare(judge: Callable[[HostDaemon], Iterable[Finding]]) -> RuleMaker:
         return lambda kind: Rule(

@@ -1,4 +1,4 @@
-"""Ask the guard of a chapter's step before a finding prints a start, or an apply of that chapter."""
+"""Run the guard of a chapter's step before a finding offers a start of the daemon, or an apply of that chapter."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def refused_start(
         outcomes = (precondition.probe() for precondition in guard(host, start))
         return next((outcome for outcome in outcomes if not outcome.holds), None)
 
-    return _in_time(cluster, evaluate)
+    return _evaluate_with_timeout(cluster, evaluate)
 
 
 @question
@@ -71,17 +71,20 @@ def refused_apply(
         refusals = (outcome for outcome in outcomes if not (outcome.holds or outcome.left_to_chapter))
         return next((outcome for outcome in refusals if is_alone or outcome.final), None)
 
-    return _in_time(cluster, evaluate)
+    return _evaluate_with_timeout(cluster, evaluate)
 
 
 def without_apply(finding: Finding, refusal: CheckOutcome) -> Finding:
-    """Return a finding without its command, an apply that would be refused. The hint gets the chapter's way out."""
+    """Return a copy of `finding` without its apply command, whose hint says why that would be refused."""
     reason = mask(" ".join("; ".join(filter(None, [refusal.text, refusal.hint])).split()))
     return replace(finding, hint=f"{finding.hint}. For now, `{finding.command}` would be refused: {reason}", command="")
 
 
-def _in_time(cluster: ClusterReading, evaluate: Callable[[], CheckOutcome | None]) -> CheckOutcome | None:
-    """Give up on a guard that waits for an election or for a silent host. It only reads, so it may be left behind."""
+def _evaluate_with_timeout(cluster: ClusterReading, evaluate: Callable[[], CheckOutcome | None]) -> CheckOutcome | None:
+    """Return the result of `evaluate`, run in a thread if the reading has a timeout. Raises StepFailed after it.
+
+    A guard may wait for an election or a silent host. It only reads, so its thread may be left running.
+    """
     if cluster.patience is None:
         return evaluate()
     seconds = _READS * cluster.patience

@@ -70,14 +70,14 @@ def suspended(daemon: HostDaemon) -> Iterator[Finding]:
     elif daemon.unit_property("FreezerState") == "frozen":
         yield replace(finding("is in a frozen unit"), command=f"systemctl thaw {shlex.quote(daemon.unit_name)}")
     else:
-        switches = dict(_freezers(process))
+        switches = dict(_list_freezer_files(process))
         for file in daemon.host.existing(map(FileText, switches)):
             if file.text.strip() in ("1", "FROZEN", "FREEZING"):
                 thaw = f"echo {switches[file.path]} > {shlex.quote(file.path)}"
                 yield replace(finding(f"is frozen by {file.path}"), command=thaw)
 
 
-def _freezers(process: ProcessDetails) -> Iterator[tuple[str, str]]:
+def _list_freezer_files(process: ProcessDetails) -> Iterator[tuple[str, str]]:
     """Yield the files that can freeze a process, each with the word that thaws it."""
     for path in re.findall(r"(?m)^\d+:freezer:(/.+)$", process.cgroups):
         yield f"{_CGROUPS}/freezer{path}/freezer.state", "THAWED"
@@ -85,13 +85,13 @@ def _freezers(process: ProcessDetails) -> Iterator[tuple[str, str]]:
         yield f"{_CGROUPS}{path}/cgroup.freeze", "0"
 
 
-def _limit(daemon: HostDaemon, *names: str) -> int | None:
+def _find_lowest_limit(daemon: HostDaemon, *names: str) -> int | None:
     """Return the lowest of these limits of the unit; None if none is set."""
     values = [int(value) for value in map(daemon.unit_property, names) if value.isdigit()]
     return min((value for value in values if value < _UNLIMITED), default=None)
 
 
-def _limiting_memory(daemon: HostDaemon) -> list[str]:
+def _list_memory_drop_ins(daemon: HostDaemon) -> list[str]:
     """Return the drop-ins that limit the memory of its unit."""
     files = daemon.host.existing(map(FileText, daemon.unit.drop_ins if daemon.unit else ()))
     return [file.path for file in files if re.search(rf"(?m)^{_MEMORY_SETTING}\d", file.text)]
@@ -106,9 +106,9 @@ def memory_evidence(daemon: HostDaemon) -> str:
         return f"Docker reports OOMKilled for the container {daemon.container.name}" if was_killed else ""
     if daemon.unit is None or not (daemon.was_killed or daemon.unit_property("Result") == "oom-kill"):
         return ""
-    if (limit := _limit(daemon, "MemoryLimit", "MemoryMax")) is not None:
+    if (limit := _find_lowest_limit(daemon, "MemoryLimit", "MemoryMax")) is not None:
         return f"{daemon.unit_name}.service was killed, and may use only {size(limit)}"
-    if limiting := _limiting_memory(daemon):
+    if limiting := _list_memory_drop_ins(daemon):
         return f"{daemon.unit_name}.service was killed, and {limiting[-1]} limits its memory"
     if daemon.unit_property("Result") == "oom-kill":
         return daemon.state
@@ -122,7 +122,7 @@ def memory(daemon: HostDaemon) -> Iterator[Finding]:
     """Yield a finding if the kernel has killed the daemon for memory."""
     if not (evidence := memory_evidence(daemon)):
         return
-    limiting = _limiting_memory(daemon)
+    limiting = _list_memory_drop_ins(daemon)
     if not limiting:
         how = "raise its limit of memory if it has one, or else free memory on the host"
         yield daemon.then_start(daemon.finding(OUT_OF_MEMORY, evidence, how=how))
@@ -133,7 +133,7 @@ def memory(daemon: HostDaemon) -> Iterator[Finding]:
 
 @daemon_rule("limits", TOO_FEW_FILES, TOO_FEW_THREADS, THROTTLED)
 def limits(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield the limits that a running daemon has reached. Their commands raise them without a restart."""
+    """Yield a finding for each limit that a running daemon has reached, with a command that raises it live."""
     process = daemon.process
     if process is None:
         return
@@ -144,9 +144,9 @@ def limits(daemon: HostDaemon) -> Iterator[Finding]:
     used = daemon.host.value(OpenFiles(process.pid)) or 0
     if process.open_files.isdigit() and used + _SPARE >= int(process.open_files):
         finding = daemon.finding(TOO_FEW_FILES, f"{name} has {used} open files, and may have {process.open_files}")
-        yield replace(finding, command=_raise(process, "nofile", used))
+        yield replace(finding, command=_build_prlimit_command(process, "nofile", used))
 
-    tasks, most = _limit(daemon, "TasksCurrent"), _limit(daemon, "TasksMax")
+    tasks, most = _find_lowest_limit(daemon, "TasksCurrent"), _find_lowest_limit(daemon, "TasksMax")
     threads = re.search(r"(?m)^Threads:\s+(\d+)", text_of(daemon.host, status) or "")
     allowed = re.search(r"(?m)^Max processes +(\d+)", text_of(daemon.host, own_limits) or "")
     if tasks is not None and most is not None and tasks + _SPARE >= most:
@@ -154,12 +154,12 @@ def limits(daemon: HostDaemon) -> Iterator[Finding]:
         yield replace(finding, command=f"systemctl set-property {shlex.quote(daemon.unit_name)} TasksMax=infinity")
     elif process.uid and threads and allowed and int(threads[1]) + _SPARE >= int(allowed[1]):  # root is exempt
         finding = daemon.finding(TOO_FEW_THREADS, f"{name} has {threads[1]} threads, and may have {allowed[1]}")
-        yield replace(finding, command=_raise(process, "nproc", int(threads[1])))
+        yield replace(finding, command=_build_prlimit_command(process, "nproc", int(threads[1])))
 
     quota = re.fullmatch(r"([\d.]+)ms", daemon.unit_property("CPUQuotaPerSecUSec"))
     if quota and float(quota[1]) <= _LEAST_QUOTA:
         yield daemon.finding(THROTTLED, f"{daemon.unit_name}.service has CPUQuota={float(quota[1]) / 10:g}%")
 
 
-def _raise(process: ProcessDetails, resource: str, used: int) -> str:
+def _build_prlimit_command(process: ProcessDetails, resource: str, used: int) -> str:
     return f"prlimit --pid {process.pid} --{resource}={max(8192, 2 * used)}"

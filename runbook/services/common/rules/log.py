@@ -1,4 +1,4 @@
-"""What the log of a daemon reveals, and why a daemon has ended if it reveals nothing.
+"""Find known causes in the log of a daemon; if there are none, report the last error before it exited.
 
 LOG = log_rule(SlaveDaemon, CAUSES, works=lambda slave: slave.host.name in registered(slave.cluster))
 """
@@ -60,7 +60,7 @@ LINES_DROPPED = KnownCause(
 
 
 def recent_lines(daemon: HostDaemon) -> list[str]:
-    """Return what a daemon has logged since its last start, in any layout; unmasked. Raises FactUnknown.
+    """Return the daemon's unmasked log lines since its last start, wherever it logs. Raises FactUnknown.
 
     If its process has only just started, the attempt before it is included. Indented lines (stack frames, usage) and
     lines about HTTP requests are left out.
@@ -68,9 +68,9 @@ def recent_lines(daemon: HostDaemon) -> list[str]:
     if daemon.container:
         lines = container_lines(daemon.host, daemon.container.details) if daemon.container.details else []
     elif daemon.host.need(Platform()).has_systemd:
-        lines = _of_journal(daemon)
+        lines = _read_journal_lines(daemon)
     else:
-        lines = _of_syslog(daemon)
+        lines = _read_syslog_lines(daemon)
     return [line for line in lines if not _NOISE.search(line)]
 
 
@@ -82,7 +82,8 @@ def container_lines(host: HostFacts, container: ContainerDetails) -> list[str]:
     return log.stamped_since(int(container.started))  # Docker notes the start after the first lines
 
 
-def _of_journal(daemon: HostDaemon) -> list[str]:
+def _read_journal_lines(daemon: HostDaemon) -> list[str]:
+    """Return the daemon's journal lines since its last start, or since the attempt before a very recent one."""
     journal = daemon.host.need(
         JournalLines(("-b", "-n", str(LINES), *output_of(daemon.unit_name, daemon.program)), LINES, "short-monotonic")
     )
@@ -92,7 +93,7 @@ def _of_journal(daemon: HostDaemon) -> list[str]:
     return journal.messages_since(since)
 
 
-def _of_syslog(daemon: HostDaemon) -> list[str]:
+def _read_syslog_lines(daemon: HostDaemon) -> list[str]:
     """Return the lines of the program's last process in the system's log, or else the end of Upstart's log."""
     upstart = LogEnd(f"/var/log/upstart/{daemon.name}.log", 4096)
     daemon.host.load([upstart, *map(LogEnd, SYSTEM_LOGS)])
@@ -154,7 +155,7 @@ def log_rule(
     values: Callable[[D], Mapping[str, object]] = lambda _: {},
     skips: Callable[[D], bool] = lambda _: False,
 ) -> Rule:
-    """Return the rule 'the log reveals one of these causes, or else its last error shows why the daemon has ended'.
+    """Return a rule that finds `causes` in the log of a daemon, or else reports its last error if it has exited.
 
     The log is read if the daemon has ended by itself, or if it runs and `works` denies that it works, or raises
     ServiceError. `skips` tells a daemon that is down on purpose. The causes of `LOGGED_BY_ANY` are tried after

@@ -56,12 +56,12 @@ class _Link:
 
     @property
     def error(self) -> str:
-        """Why it fails; empty if it works, or if the caller cannot be asked."""
+        """Why the connection fails; empty if it works, or if the caller cannot be asked."""
         answer = self.caller[self.attempt]
         return answer.value if isinstance(answer, Found) else ""
 
     def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule, str]]:
-        """Yield the rules that discard its first packet or the reply, each with its host and its `_exception`."""
+        """Yield the host, the iptables rule and the command to bypass it, for each rule that blocks this link."""
         reply = self.packet.reply
         for host, chain, packet in (
             (self.called, "INPUT", self.packet),
@@ -70,12 +70,14 @@ class _Link:
             (self.caller, "INPUT", reply),
         ):
             if isinstance(table := host[FilterRules()], Found):
-                yield from ((host, rule, _exception(chain, packet)) for rule in table.value.blocking(chain, packet))
+                yield from (
+                    (host, rule, _build_accept_command(chain, packet)) for rule in table.value.blocking(chain, packet)
+                )
 
 
 @daemon_rule("firewall between hosts", *CAUSES)
 def reachable(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield why the hosts that need a daemon cannot connect to the port of its clients."""
+    """Yield a finding if hosts that need the daemon cannot connect to its client port."""
     if daemon.ports:
         yield from obstacles(daemon, daemon.ports[:1], daemon.callers)
 
@@ -83,17 +85,17 @@ def reachable(daemon: HostDaemon) -> Iterator[Finding]:
 def obstacles(
     daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role], *, only_filtered: bool = False
 ) -> Iterator[Finding]:
-    """Yield why hosts with the roles `callers` cannot connect to those of `ports` at which a daemon listens.
+    """Yield findings on why hosts with the roles `callers` cannot connect to the daemon's `ports`.
 
     `only_filtered`: try only what a rule of iptables seems to block, because the daemon logs each attempt as an error.
     """
     listened = {socket.port for socket in own_sockets(daemon) if not is_loopback(socket)}
-    connections = list(_connections(daemon, [port for port in ports if port in listened], callers))
+    connections = list(_list_connections(daemon, [port for port in ports if port in listened], callers))
     if only_filtered:
         connections = [connection for connection in connections if any(connection.blocking_rules())]
     elif connections:
         # ZooKeeper opens its quorum port only as the leader, which it cannot stay while that port is blocked.
-        later = _connections(daemon, [port for port in ports if port not in listened], callers)
+        later = _list_connections(daemon, [port for port in ports if port not in listened], callers)
         connections += [connection for connection in later if any(connection.blocking_rules())]
     for caller in dict.fromkeys(connection.caller for connection in connections):
         caller.load(connection.attempt for connection in connections if connection.caller is caller)
@@ -107,16 +109,16 @@ def obstacles(
         if not rules:
             unexplained.append(connection)
     for host, rules_of_host in blocked.items():
-        yield _blocked(daemon, host, rules_of_host)
+        yield _build_blocked_finding(daemon, host, rules_of_host)
     if unexplained:
         names = list(dict.fromkeys(connection.caller.name for connection in unexplained))
         port = unexplained[0].packet.destination_port
-        place = _listening_place(daemon, unexplained[0].packet)
+        place = _describe_listening_place(daemon, unexplained[0].packet)
         evidence = f"{daemon.program} listens at {place}, but {first(names, 3)} got: {unexplained[0].error}"
         yield daemon.finding(UNREACHABLE, evidence, port=port, callers=names, involves=names)
 
 
-def _listening_place(daemon: HostDaemon, packet: Packet) -> str:
+def _describe_listening_place(daemon: HostDaemon, packet: Packet) -> str:
     """Return the port of a daemon, with its address if the packet goes to another one."""
     port = packet.destination_port
     addresses = [socket.address for socket in own_sockets(daemon) if socket.port == port]
@@ -126,7 +128,8 @@ def _listening_place(daemon: HostDaemon, packet: Packet) -> str:
     return f"port {port}"
 
 
-def _connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role]) -> Iterator[_Link]:
+def _list_connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role]) -> Iterator[_Link]:
+    """Yield a link to each of `ports` from up to `CALLERS` other hosts with these roles. Nothing is opened."""
     others = dict.fromkeys(host for role in callers for host in daemon.site.having(role))
     own = daemon.site.host(daemon.host.name)
     others.pop(own, None)
@@ -138,21 +141,21 @@ def _connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Rol
 
 
 def address_of(asking: HostFacts, host: HostParameters) -> str:
-    """Return the IPv4 address that a host has for another one; empty if it has none."""
+    """Return the IPv4 address of `host` as the host `asking` resolves it; empty if it cannot."""
     if host.address.replace(".", "").isdigit():
         return host.address
     answer = asking[NameAddresses(host.address)]
     return answer.value.addresses[0] if isinstance(answer, Found) else ""
 
 
-def _blocked(daemon: HostDaemon, host: HostFacts, rules: dict[FilterRule, list[str]]) -> Finding:
-    """Return one finding for the rules of a host. They stay, because one may end a list of allowed hosts."""
+def _build_blocked_finding(daemon: HostDaemon, host: HostFacts, rules: dict[FilterRule, list[str]]) -> Finding:
+    """Return one finding whose command adds exceptions to a host's rules. Deleting a rule might admit everyone."""
     evidence = f"iptables blocks {daemon.program}: {first([f'`{rule}`' for rule in rules], 2)}"
     commands = dict.fromkeys(command for exceptions in rules.values() for command in exceptions)
     return replace(BLOCKED.finding(host.name, evidence), command=" && ".join(commands))
 
 
-def _exception(chain: str, packet: Packet) -> str:
+def _build_accept_command(chain: str, packet: Packet) -> str:
     """Return the command that admits one host to one port of another, or the replies to that."""
     match = ["-s", packet.source, "-d", packet.destination, "-p", "tcp"]
     if packet.state == "NEW":

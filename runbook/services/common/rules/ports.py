@@ -60,7 +60,7 @@ def is_loopback(socket: ListeningSocket) -> bool:
 
 @daemon_rule("ports", PORT_TAKEN, ONLY_LOOPBACK, OTHER_PORT)
 def ports(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield what is wrong at each port of a daemon."""
+    """Yield a finding if another process has a port of the daemon, or it listens on loopback or another port."""
     details = daemon.container.details if daemon.container else None
     if not daemon.ports or (details is not None and not details.has_host_network):  # Docker listens in its place
         return
@@ -69,26 +69,27 @@ def ports(daemon: HostDaemon) -> Iterator[Finding]:
     for port in daemon.ports:
         sockets = [socket for socket in own if socket.port == port]
         if not sockets:
-            yield from _taken(daemon, port)
+            yield from _find_port_holders(daemon, port)
         elif all(map(is_loopback, sockets)) and not is_local:
             yield daemon.finding(ONLY_LOOPBACK, f"{daemon.program} listens at {sockets[0].address}:{port}")
     listened = {socket.port for socket in own}
-    if daemon.ports[0] not in listened and (others := listened & _flagged_ports(daemon)):
+    if daemon.ports[0] not in listened and (others := listened & _parse_port_flags(daemon)):
         yield daemon.finding(OTHER_PORT, f"{daemon.program} listens at port {min(others)}, expected {daemon.ports[0]}")
 
 
-def _taken(daemon: HostDaemon, port: int) -> Iterator[Finding]:
+def _find_port_holders(daemon: HostDaemon, port: int) -> Iterator[Finding]:
+    """Yield a finding for each other process that listens at `port`."""
     for listener in listeners(daemon.host, [port]):
         if listener.pid is None:  # without root, the daemon's own sockets have no owner either
             continue
         finding = daemon.finding(PORT_TAKEN, f"{listener} listens at port {port}", pid=listener.pid)
-        if _is_relative(daemon, listener, listener.pid):
-            yield _held_by_relative(daemon, finding, listener)
+        if _is_cluster_or_system_process(daemon, listener, listener.pid):
+            yield _drop_advice_to_kill(daemon, finding, listener)
         else:
             yield finding
 
 
-def _is_relative(daemon: HostDaemon, listener: Listener, pid: int) -> bool:
+def _is_cluster_or_system_process(daemon: HostDaemon, listener: Listener, pid: int) -> bool:
     """Return whether a process belongs to the cluster or to the system, as ZooKeeper's AdminServer at 8080 does."""
     if listener.contained or pid == 1 or any(name in listener.command for name in _RELATIVES):
         return True
@@ -96,7 +97,7 @@ def _is_relative(daemon: HostDaemon, listener: Listener, pid: int) -> bool:
     return process is None or process.variables is None or TASK_ID in process.variables
 
 
-def _held_by_relative(daemon: HostDaemon, finding: Finding, listener: Listener) -> Finding:
+def _drop_advice_to_kill(daemon: HostDaemon, finding: Finding, listener: Listener) -> Finding:
     """Return the finding without the advice to end the process, which may be a daemon, or part of a task."""
     hint = (
         f"if that process is the cluster's {daemon.program}, correct its paths in the parameters. Otherwise move it or "
@@ -108,7 +109,7 @@ def _held_by_relative(daemon: HostDaemon, finding: Finding, listener: Listener) 
     return replace(finding, hint=hint)
 
 
-def _flagged_ports(daemon: HostDaemon) -> set[int]:
+def _parse_port_flags(daemon: HostDaemon) -> set[int]:
     """Return the ports that the flags of the process name for its clients. It may not have opened them yet."""
     if daemon.process is None or not daemon.port_flag:
         return set()

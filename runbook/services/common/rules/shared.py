@@ -15,7 +15,7 @@ def rules_of(kind: type[HostDaemon]) -> tuple[Rule, ...]:
 
 
 def guards_of(*kinds: type[HostDaemon]) -> dict[str, ChapterGuard]:
-    """Return what judges the applies that findings offer for these kinds of daemons, by chapter."""
+    """Return, by chapter, the function that removes an offered apply from a finding if it would be refused."""
     return {kind.chapter: kind.unless_refused for kind in kinds}
 
 

@@ -100,20 +100,20 @@ _UNIT_FAULTS = {
 
 
 @daemon_rule("stopped", STOPPED, KILLED, MASKED, NOT_INSTALLED, UNCONFIGURED, BROKEN_UNIT, NO_PROGRAM, NOT_EXECUTABLE)
-def _down(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield the one thing that keeps a daemon down. One that ends by itself is left to `log_rule`."""
+def _explain_down_daemon(daemon: HostDaemon) -> Iterator[Finding]:
+    """Yield the first cause that keeps a daemon down. A daemon that exited by itself is left to `log_rule`."""
     if daemon.process is not None or daemon.is_drained:  # `slave.in-maintenance` names that
         return
-    if block := _block(daemon):
+    if block := _find_start_block(daemon):
         yield block
     elif daemon.unit is not None and daemon.unit.load == "masked":
         finding = daemon.finding(MASKED, f"{daemon.unit_name}.service is masked")
-        yield daemon.then_start(finding, _unmask(daemon))
+        yield daemon.then_start(finding, _build_unmask_command(daemon))
     elif not daemon.is_installed:
         yield daemon.finding(NOT_INSTALLED, f"{daemon.program} has no process, unit, init script or container")
-    elif unusable := next(_unusable_programs(daemon), None):
+    elif unusable := next(_find_unusable_programs(daemon), None):
         yield unusable
-    elif fault := _unit_fault(daemon):
+    elif fault := _describe_unit_fault(daemon):
         yield daemon.finding(BROKEN_UNIT, f"{daemon.unit_name}.service: {fault}")
     elif required := _find_failed_requirement(daemon):
         yield required
@@ -127,11 +127,11 @@ def _down(daemon: HostDaemon) -> Iterator[Finding]:
 
 def down(kind: type[HostDaemon]) -> Rule:
     """Return the rule that tells why a kind of daemon is down."""
-    rule = _down(kind)
+    rule = _explain_down_daemon(kind)
     return replace(rule, causes=(*rule.causes, *kind.blocks.values()))
 
 
-def _block(daemon: HostDaemon) -> Finding | None:
+def _find_start_block(daemon: HostDaemon) -> Finding | None:
     """Return the finding for a drop-in with which the runbook itself keeps a daemon down."""
     causes = {**daemon.blocks, AllowUnitStart(daemon.unit_name).path: UNCONFIGURED}
     for file in daemon.host.existing(map(PathStatus, causes)):
@@ -139,13 +139,13 @@ def _block(daemon: HostDaemon) -> Finding | None:
     return None
 
 
-def _unmask(daemon: HostDaemon) -> str:
+def _build_unmask_command(daemon: HostDaemon) -> str:
     is_for_this_boot = daemon.unit is not None and daemon.unit.enablement == "masked-runtime"
     return f"systemctl unmask {'--runtime ' if is_for_this_boot else ''}{shlex.quote(daemon.unit_name)}"
 
 
-def _unusable_programs(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield a finding for the unit's program, and for one that its start script could not run."""
+def _find_unusable_programs(daemon: HostDaemon) -> Iterator[Finding]:
+    """Yield a finding for each program of the unit or its start script that is missing or not executable."""
     paths = daemon.start_programs
     if any(path.endswith("/mesos-init-wrapper") for path in paths) and daemon.exit_status in _NOT_RUN:
         paths.append(f"/usr/sbin/{daemon.program}")  # its logger may end before it has passed on the message
@@ -181,7 +181,8 @@ def _find_failed_requirement(daemon: HostDaemon) -> Finding | None:
     return None
 
 
-def _unit_fault(daemon: HostDaemon) -> str:
+def _describe_unit_fault(daemon: HostDaemon) -> str:
+    """Return why systemd could not load or start the daemon's unit; empty if the unit shows no such fault."""
     if daemon.unit is None:
         return ""
     if daemon.unit.load in ("error", "bad-setting"):
@@ -199,7 +200,7 @@ def _unit_fault(daemon: HostDaemon) -> str:
 
 @daemon_rule("start at boot", NOT_AT_BOOT, foresees=True)
 def at_boot(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield the risk that nothing starts a running daemon after a reboot."""
+    """Yield a warning if nothing would start a running daemon after a reboot."""
     if daemon.process is None or not (evidence := daemon.why_not_at_boot()):
         return
     if daemon.container:
@@ -217,5 +218,5 @@ def at_boot(daemon: HostDaemon) -> Iterator[Finding]:
     else:
         finding = daemon.finding(NOT_AT_BOOT, evidence, how=f"enable the unit {daemon.unit_name}", restarted="nothing")
         if daemon.unit.load == "masked":
-            finding = replace(finding, command=f"{_unmask(daemon)} && {finding.command}")
+            finding = replace(finding, command=f"{_build_unmask_command(daemon)} && {finding.command}")
         yield finding

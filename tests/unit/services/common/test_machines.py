@@ -30,7 +30,7 @@ def machine(*own: str, hostname: str = "", a: str = "") -> MachineReport:
 
 
 def answer(monkeypatch: pytest.MonkeyPatch, reports: dict[str, MachineReport]) -> None:
-    monkeypatch.setattr(addresses, "_resolved_on", lambda host, login, name: reports.get(login.address))
+    monkeypatch.setattr(addresses, "_read_machine_report", lambda host, login, name: reports.get(login.address))
     monkeypatch.setattr(socket, "gethostbyname", lambda name: OUTER)
 
 
