@@ -326,6 +326,6 @@ def _is_applicable(rule: Rule, place: str | None, roles: Collection[Role]) -> bo
 def _describe_rule_error(error: Exception) -> tuple[str, str]:
     """Return why a rule has no result, and a hint."""
     if isinstance(error, RunbookError):
-        return error.message, error.hint or "repair that, then run this again"
+        return error.message, error.hint or "fix this error, then repeat this command"
     # The text of another error may quote what was read, which may be a secret.
     return f"the rule failed with {type(error).__name__}", "report this as a defect of runbook"

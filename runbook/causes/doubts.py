@@ -148,7 +148,7 @@ def _drop_advice_to_start(gap: Gap) -> Gap:
     """Return `gap` with a hint that advises no start unless it is a silence: the daemon may be running."""
     if gap.obstacle is Obstacle.SILENCE:
         return gap
-    return replace(gap, hint="check on the host whether it runs: a firewall can reject connections in the same way")
+    return replace(gap, hint="check on the host whether the daemon runs: a firewall may be rejecting this machine")
 
 
 def _build_no_access_finding(gaps: Sequence[Gap]) -> Finding:

@@ -53,7 +53,7 @@ def test_each_member_gets_back_its_own_value() -> None:
     assert _apply(simulation, 200)
     assert _apply(simulation, 300)
     assert _apply(simulation, 0, mode="plan")
-    note = "maxClientCnxns returns to what was there before, because its line was deleted from zookeeper.settings"
+    note = "maxClientCnxns reverts to its former value, because its line was deleted from zookeeper.settings"
     assert note in str(simulation.runs[-1].record.entries)
     assert _in_force(simulation) == ["300"] * 3
     assert _apply(simulation, 0)

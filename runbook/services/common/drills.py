@@ -68,7 +68,7 @@ class RememberedDrill:
         if self.again:
             return ""
         if self.hosts and not self.hosts.managed():
-            return "not run without --active-checks: only read-only hosts could note that the drill has passed"
+            return "not run without --active-checks: the drill's result cannot be saved on read-only hosts"
         if note := self._note:
             result = "passed" if note.passed else f"had no result ({note.obstacle})"
             return f"not repeated without --active-checks: with these parameters the drill {result} in {note.record}"
@@ -99,14 +99,18 @@ class RememberedDrill:
     def _delete_saved_result(self) -> None:
         for host, output in self._run_on_managed_hosts(f"rm -f {quote(self._path)}").items():
             if not output.ok:
-                raise output.error or StepFailed(f"{host}: could not remove the note of the drill: {output.failure()}")
+                raise output.error or StepFailed(
+                    f"{host}: could not delete the drill's last result: {output.failure()}"
+                )
 
     def _save_result(self, note: DrillNote) -> None:
         content = heredoc(note.model_dump_json().encode())
         script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
         for host, output in self._run_on_managed_hosts(script).items():
             if not output.ok:
-                emit_note(Note.warning(f"{host}: could not note the drill, so it may run again: {output.failure()}"))
+                emit_note(
+                    Note.warning(f"{host}: could not save the result, so the drill may rerun: {output.failure()}")
+                )
 
     def _run_on_managed_hosts(self, script: str) -> dict[str, Output]:
         label = f"note of the drill '{self.claim}'"

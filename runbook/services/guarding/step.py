@@ -103,7 +103,7 @@ class JudgedStep(Restartable):
         if judged is None or not _are_guards_sufficient(judged, change):
             raise StepFailed(
                 f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
-                "plan the daemon's chapter; if this is no daemon of the cluster, pass has_guards=True",
+                "plan the daemon's chapter; if this is not a daemon of the cluster, pass has_guards=True",
             )
         return judged
 

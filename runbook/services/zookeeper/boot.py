@@ -53,7 +53,7 @@ WantedBy=multi-user.target
 """
 
 _PACKAGED = PathStatus(f"/usr/lib/systemd/system/{UNIT}")
-_OTHER_WAY = "keep that and set zookeeper.start_at_boot to false; or remove it, and run this again"
+_OTHER_WAY = "to keep it, set zookeeper.start_at_boot to false; otherwise remove it, then repeat this command"
 
 
 def before_start(site: Site) -> str:

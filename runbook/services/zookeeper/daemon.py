@@ -201,7 +201,7 @@ class ManagedMember(MemberService):
             places = f"{self.site.zookeeper.conf_dir}/zookeeper-env.sh{unit and ' or in the unit'}"
             raise StepFailed(
                 f"ZooKeeper is not restarted: {unit or 'zkServer.sh'} would lose {', '.join(comparison.lost)}",
-                f"set that in {places} (options: SERVER_JVMFLAGS); or, to give it up, restart this member by hand: "
+                f"set it in {places} (JVM options: SERVER_JVMFLAGS); or, to drop it, restart this member by hand: "
                 f"{KEEP_QUORUM}",
             )
         return comparison

@@ -46,7 +46,7 @@ def waits_for_none(ensemble: Ensemble, host: str, starting: Collection[str] = ()
         return CheckOutcome(True, f"no member must start before {host}")
     names = ", ".join(stopped)
     text = f"{host} lacks the data of {names}, where ZooKeeper does not run: {_LOSS}"
-    hint = f"start {names} first: apply chapter 1 there too. To give that data up, move its version-2 aside"
+    hint = f"start {names} first: apply chapter 1 there too. To discard that data, move its version-2 aside"
     return CheckOutcome(False, text, hint=hint, final=True)
 
 

@@ -208,7 +208,9 @@ class MemberFiles:
         for change in self.changes(allowed):
             name = posixpath.basename(change.path)
             accept = "touch zoo.cfg and apply section 1.2" if change.waits else f"rm {started_with()}"
-            hint = f"undo the change; or, to keep it: {accept}; or accept any: zookeeper.allowed_settings: [{name}]"
+            hint = (
+                f"undo the change; or, to keep it: {accept}; or ignore the file: zookeeper.allowed_settings: [{name}]"
+            )
             when = "ZooKeeper started, and takes effect at its next start" if change.waits else "the runbook started it"
             yield Finding(host, "foreign change of a file", f"{change} after {when}", hint)
         if obstacle := self.obstacle():

@@ -88,7 +88,7 @@ class MemberGuard:
             return CheckOutcome(False, text, hint="check that SSH reaches it").blaming(host)
         shown = running[host]
         if shown.problem:
-            return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host").blaming(host)
+            return CheckOutcome(False, f"{host}: {shown.problem}", hint="fix this error on the host").blaming(host)
         if len(self._members) == 1 and shown.config.values and not shown.config.servers and self._ran_alone(member):
             return CheckOutcome(True, "it runs alone, as it was found")
         if missing := self._describe_missing_files(member, shown, pending):

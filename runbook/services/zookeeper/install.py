@@ -135,7 +135,7 @@ class Installation(FactStep):
         for member in Ensemble.ask(self.site).members:
             if member.stats and line(member.stats.version) != line(version):
                 text = f"{member.host} serves with ZooKeeper {member.stats.version}, and the archive has {version}"
-                return CheckOutcome(False, text, hint="name an archive of the same minor version", final=True)
+                return CheckOutcome(False, text, hint="use an archive of the same minor version", final=True)
         return CheckOutcome(True, f"no member serves with another minor version than {version}")
 
     def _find_install_obstacle(self, host: HostFacts, installed: str) -> tuple[str, str] | None:
@@ -144,13 +144,16 @@ class Installation(FactStep):
         keep = f"to use the existing installation, remove {zookeeper.artifact} from artifacts"
         if installed:
             message = f"{zookeeper.home} was installed from another archive (SHA-256 {installed[:12]}…)"
-            return f"{message}, and the runbook does not upgrade ZooKeeper", f"name that archive again; or, {keep}"
+            return (
+                f"{message}, and the runbook does not upgrade ZooKeeper",
+                f"put that archive back in artifacts; or, {keep}",
+            )
         home, contents = host.value(PathStatus(zookeeper.home)), host.value(DirectoryEntries(zookeeper.home))
         if contents or (home is not None and home.kind == "file"):
             return f"{zookeeper.home} is not empty", f"set zookeeper.home to a new directory; or, {keep}"
         stores = [f"{path}/version-2" for path in (zookeeper.data_dir, member.data_log_dir)]
         if data := [store for store in stores if host.value(DirectoryEntries(store))]:
-            hint = f"{keep} and set zookeeper.home to it; if no client needs its znodes, stop it and move that away"
+            hint = f"{keep} and set zookeeper.home to it; if no client needs its znodes, stop it and move the data away"
             return f"{data[0]} has the data of another installation", hint
         if member.candidates:
             hint = f"stop it if no client or quorum needs it; or, {keep}"

@@ -59,7 +59,9 @@ class EnsembleStart:
         """Return the steps that write the settings of a member, and start or restart it if it needs that."""
         member = self._read_member(host)
         if member is not None and member.problem:  # its process could not be compared with its files
-            return [RefusedSettings("zookeeper", member.problem, "repair that on the host, then run this again")]
+            return [
+                RefusedSettings("zookeeper", member.problem, "fix this error on the host, then repeat this command")
+            ]
         site = self.site.on(host)
         files = self._list_file_steps(host, member)
         differences = member.settings(self.site, host) if member else None

@@ -256,7 +256,7 @@ def _refuse_unread(members: Mapping[str, RunningMember], tolerated: int) -> None
     unread = [f"{host}: {member.problem}" for host, member in members.items() if member.problem]
     if len(unread) > tolerated:
         message = f"could not determine the members of the existing ZooKeeper ensemble: {'; '.join(unread)}"
-        raise StepFailed(message, "repair that on the host, then run this again")
+        raise StepFailed(message, "fix this error on the host, then repeat this command")
 
 
 def _build_split_error(site: Site, host: str, in_force: ZooCfg, *, is_running: bool) -> StepFailed:

@@ -164,7 +164,7 @@ def refuse_containers(
         if not isinstance(answer, Unknown):
             causes += [f"{name}: {container}" for container in answer.values()]
         elif hosts.mode is Mode.APPLY and isinstance(answer.error, FactUnknown):
-            message = f"{name}: could not determine whether a container has the daemon: {answer}"
+            message = f"{name}: could not determine whether the daemon runs in a container: {answer}"
             raise StepFailed(message, answer.error.hint)
     if causes:
         message = f"{'; '.join(causes)}. The runbook does not {action} a daemon in a container"

@@ -118,7 +118,7 @@ class Launch:
         """Raise StepFailed if the daemon could not be read."""
         if self.problem:
             message = f"could not determine the settings of {self.name}: {self.problem}"
-            raise StepFailed(message, "check the host, then run this again")
+            raise StepFailed(message, "check the host, then repeat this command")
 
     def lost(self, variables: str = "", *, options: bool = True) -> list[str]:
         """Describe the settings of the process that its next start would lack, with secrets masked.

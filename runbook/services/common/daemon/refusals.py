@@ -151,5 +151,5 @@ def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: 
             hint = f"did you mean {similar[0]}? Otherwise {hint}"
         raise StepFailed(f"{setting.origin}: the installed {unit} has no flag --{name}, and would not start", hint)
     if known[name] != (setting.value in ("true", "false")):
-        kind, hint = ("a switch", "write true or false") if known[name] else ("no switch", "give it a value")
+        kind, hint = ("a switch", "write true or false") if known[name] else ("not a switch", "give it a value")
         raise StepFailed(f"{setting.origin}: --{name} of {unit} is {kind}", hint)

@@ -146,7 +146,7 @@ def _refuse_lost_state(unit: str, flags: Flags, managed: frozenset[str]) -> None
     if missing:
         place = flags.launch.next_start.place if flags.launch.next_start else "its unit"
         message = f"a restart of {unit} would lose {', '.join(flag.masked_option for flag in missing)}"
-        raise StepFailed(message, f"write that as plain text in {place}, then run this again")
+        raise StepFailed(message, f"write these flags as plain text in {place}, then repeat this command")
 
 
 def lost_settings(flags: Flags, managed: frozenset[str] = frozenset()) -> list[str]:

@@ -112,7 +112,7 @@ def _refuse_incomplete_pairs(declared: set[str], written: Flags) -> None:
             continue
         is_set = name in written.upcoming and written.upcoming[name].value != "false"
         if is_set and other not in written.upcoming:
-            message = f"{written.source.unit} does not start with --{name} but without --{other}"
+            message = f"{written.source.unit} does not start with --{name} unless --{other} is set too"
             raise StepFailed(message, "declare both")
 
 
@@ -442,8 +442,8 @@ def _build_refusal(name: str, value: str | None, current: ConfiguredFlag | None,
     actual = shown(current.value) if current else "not set"
     expected = "not set" if value is None else shown(hidden(name, value))
     return StepFailed(
-        f"{place}: {option} of {unit} is {actual}, expected {expected}; the runbook cannot change that there",
-        "set it there and run this again, or give the parameters the current value",
+        f"{place}: {option} of {unit} is {actual}, expected {expected}; the runbook cannot edit that place",
+        "set it there by hand, then repeat this command; or put the current value in the parameters",
     )
 
 

@@ -119,7 +119,7 @@ class ZnodeFlag:
         if changes and self.is_unknown:
             raise StepFailed(
                 f"could not determine the znode in --{self.name} of the running {self.daemon}",
-                f"check that it is that of {self.parameter}; then stop the daemon by hand, and run this again",
+                f"check that it uses the znode in {self.parameter}; then stop it by hand, and repeat this command",
             )
 
 
@@ -189,7 +189,7 @@ def _find_unknown_znode_refusal(parameter: str, flags: Sequence[ZnodeFlag]) -> S
     return StepFailed(
         f"{parameter} names another znode than the hosts' files, "
         f"and it is unknown whether {first(unknown, _NAMED)} still runs on the former one",
-        f"make every host answer, and stop these daemons ({_GUIDE})",
+        f"make sure that every host is reachable, and stop these daemons ({_GUIDE})",
     )
 
 
@@ -214,10 +214,10 @@ def _build_other_znode_error(flags: Sequence[ZnodeFlag]) -> StepFailed:
     """Return the error for daemons that use another znode than the desired one. It names the first."""
     flag = flags[0]
     others = f" (likewise {plural(len(flags) - 1, 'other daemon')})" if flags[1:] else ""
-    effect = "there Marathon has none of its apps"
+    effect = "Marathon would find none of its apps there"
     if flag.parameter == MESOS:
         effect = "daemons on different znodes do not form one cluster"
     return StepFailed(
         f"{flag}{others}, expected {without_digest(flag.desired)}: {effect}",
-        f"give {flag.parameter} and the members of ZooKeeper their current values; to move on purpose, see {_GUIDE}",
+        f"set {flag.parameter} and the ZooKeeper hosts to the values in use; to move on purpose, see {_GUIDE}",
     )

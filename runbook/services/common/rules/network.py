@@ -23,8 +23,8 @@ from runbook.site import HostParameters, Role
 BLOCKED = KnownCause(
     "daemon.blocked",
     "a firewall rule blocks connections to a daemon",
-    hint="unless the rule separates them on purpose, admit each host that needs the port, also in the saved rules. "
-    "Deleting the rule admits all whom it keeps out. Do not reload the firewall: that removes Docker's chains",
+    hint="unless the block is intended, allow each host that needs the port, also in the saved rules. "
+    "Deleting the rule admits every host it blocks. Do not reload the firewall: that removes Docker's chains",
     on_host="iptables -S",
     source="iptables(8)",
 )

@@ -24,13 +24,13 @@ ONLY_LOOPBACK = KnownCause(
     "daemon.only-loopback",
     "the daemon listens only at a loopback address",
     hint="give {program} the address of {host}, and check that /etc/hosts does not map its name to 127.x. "
-    "Chapter {chapter} writes its settings, and asks before a restart that costs something",
+    "Chapter {chapter} writes its settings, and asks for approval before a risky restart",
     command=ROLLOUT,
     source="the addresses at which the daemon listens",
 )
 OTHER_PORT = KnownCause(
     "daemon.other-port",
-    "the daemon listens at another port than the parameters name",
+    "the daemon does not listen at the port in the parameters",
     hint="correct the port in the parameters, or let chapter {chapter} restart {program} with port {port}",
     command=ROLLOUT,
     source="ss(8)",

@@ -190,9 +190,9 @@ def _describe_unit_fault(daemon: HostDaemon) -> str:
     for check in ("Condition", "Assert"):
         was_tried = daemon.unit_property(f"{check}TimestampMonotonic") not in ("", "0")
         if was_tried and daemon.unit_property(f"{check}Result") == "no":
-            return f"its last start was refused by one of its lines {check}…="
+            return f"a line {check}…= in the unit prevented its last start"
     if daemon.unit_property("Result") == "resources":
-        return "its EnvironmentFile, its PIDFile or another thing that it needs is missing"
+        return "its EnvironmentFile, its PIDFile or another resource is missing"
     if failed := re.search(r"path=(\S+) ;.*ignore_errors=no.*status=([1-9]\d*)", daemon.unit_property("ExecStartPre")):
         return f"its ExecStartPre, {failed[1]}, exited with status {failed[2]}"
     return _UNIT_FAULTS.get(daemon.exit_status, "")

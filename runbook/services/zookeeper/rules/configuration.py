@@ -16,7 +16,7 @@ from runbook.services.zookeeper.member import HostMember, is_directory
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
 from runbook.services.zookeeper.rules.log_causes import MYID_MISSING, SOURCE
 
-_WRITE = "let chapter 1 write it; that restarts the member only while the others keep a quorum"
+_WRITE = "apply chapter 1 to rewrite the file; it restarts the member only while the others keep a quorum"
 _OR_CORRECT = f"correct the parameters, or {_WRITE}"
 
 

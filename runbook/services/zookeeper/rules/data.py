@@ -43,14 +43,14 @@ DAMAGED = KnownCause(
 GONE = KnownCause(
     "zookeeper.data-gone",
     "the data files of the running member are gone",
-    hint="{how}. Stop no other member before: this one may end at the next election",
+    hint="{how}. Do not stop another member until then: this one may exit at the next election",
     on_host="ls -la {stores}",
     source="4paradigm/OpenMLDB#2121; provoked with ZooKeeper 3.8.0",
 )
 SEVERAL_OWNERS = KnownCause(
     "zookeeper.several-owners",
     "data files have different owners",
-    hint="give them to {user}; if ZooKeeper must run as another user, set zookeeper.user first",
+    hint="change their owner to {user}; if ZooKeeper must run as another user, set zookeeper.user first",
     on_host="chown -R {user} {stores}",
     source="the owners of the data files",
     kind=Kind.RISK,

@@ -70,7 +70,7 @@ NO_ACCESS = _define_log_cause(
     "no-access",
     r"Cannot write to (data|snap) directory|\(Permission denied\)|AccessDeniedException",
     "ZooKeeper has no access to its files",
-    "give its files to the user that runs ZooKeeper (chown -R), then start it",
+    "make the user that runs ZooKeeper the owner of its files (chown -R), then start it",
     on_host="ls -lR {directories} {logs}",
     source="recorded from ZooKeeper 3.8.0: permission.log",
 )
@@ -92,7 +92,7 @@ _UNRESOLVED = _define_log_cause(
 TOO_MANY_CONNECTIONS = _define_log_cause(
     "connections-exhausted",
     r"Too many connections from",
-    "a client has as many connections as ZooKeeper allows, and gets no further one",
+    "a client has reached ZooKeeper's connection limit",
     "on the host in the evidence, find and restart the process that holds them; or raise maxClientCnxns in zoo.cfg",
     on_host="ss -tnp dport = :{port} or sport = :{port}",
     source="ZooKeeper 3.4.6, NIOServerCnxnFactory.java",
@@ -116,7 +116,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
     _define_log_cause(
         "members-beside-dynamic",
         r"must be in a separate dynamic config file",
-        "zoo.cfg has members beside dynamicConfigFile",
+        "zoo.cfg has both server lines and dynamicConfigFile",
         "remove the lines server.N, group.N and weight.N from {conf}/zoo.cfg, then start",
     ),
     _define_log_cause(
@@ -134,7 +134,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
     _define_log_cause(
         "id-not-listed",
         r"My id \d+ not in the peer list|No QuorumServer corresponding to myid",
-        "no server line has its id",
+        "no server line has the id in myid",
         "let chapter 1 write myid and the server lines, and start the member",
         command=ROLLOUT,
         source="recorded from ZooKeeper 3.8.0: no-such-id.log",
@@ -298,7 +298,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
     _define_log_cause(
         "foreign-member",
         r"Invalid server id: \d+",
-        "a member that is not in its list takes part in the election",
+        "a server that is not in the member list takes part in the election",
         "stop a former member that still runs; if it is a member, run chapter 1 on all hosts",
         command="runbook plan SITE --chapters 1",
         source="ZooKeeper 3.4.6, QuorumCnxManager.java",

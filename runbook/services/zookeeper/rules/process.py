@@ -37,7 +37,7 @@ PID_UNNAMED = KnownCause(
 )
 OTHER_PATH = KnownCause(
     "zookeeper.other-path",
-    "zookeeper-env.sh has another pid file or log directory than the parameters",
+    "the pid file or log directory in zookeeper-env.sh differs from the parameters",
     hint="{how}",
     on_host="grep -n -e ZOOPIDFILE -e ZOO_LOG_DIR {conf}/zookeeper-env.sh",
     source=_SOURCE,

@@ -38,7 +38,7 @@ SEVERAL_LEADERS = KnownCause(
 )
 STANDALONE = KnownCause(
     "zookeeper.standalone",
-    "the member runs alone, and gives its clients other data than the ensemble",
+    "the member runs standalone, so its clients do not see the ensemble's data",
     hint="it was started without server lines: let chapter 1 restart it as a member",
     command=ApplyCommand(1, "{host}"),
     source="ZooKeeper 3.4.6, QuorumPeerMain.java",
@@ -55,7 +55,7 @@ NOT_SERVING = KnownCause(
 OUT_OF_SYNC = KnownCause(
     "zookeeper.out-of-sync",
     "the members are not in sync",
-    hint="look again in 20 s; if it lasts, check the load and the disks of the members, and for a former member",
+    hint="look again in 20 s; if it persists, check the members' load and disks, and that no former member runs",
     command=_VERIFY,
     source="ZooKeeper's Administrator's Guide of 3.4.6, zk_synced_followers; the znodes that the members show",
     kind=Kind.EFFECT,

@@ -247,7 +247,7 @@ def test_java_gets_only_variables_that_this_marathon_reads(version: str, variabl
         changed = applied("marathon", host, {"max_apps": 5}, version)
         assert changed == {DROP_IN.format("marathon"): f'[Service]\nEnvironment="MARATHON_{variable}=5"\n'}
     else:
-        with pytest.raises(StepFailed, match="cannot change that there"):
+        with pytest.raises(StepFailed, match="cannot edit that place"):
             applied("marathon", host, {"max_apps": 5}, version)
 
 
@@ -340,9 +340,9 @@ def _routes() -> Iterator[None]:
     [
         (SLAVE, {"gc_dealy": "1days"}, "node3: mesos.slave.flags.gc_dealy: the installed mesos-slave has no flag"),
         (SLAVE, {"quiet": "loud"}, "is a switch"),
-        (SLAVE, {"gc_delay": True}, "is no switch"),
+        (SLAVE, {"gc_delay": True}, "is not a switch"),
         ("marathon", {"max_aps": 1}, "has no flag --max_aps"),
-        ("marathon", {"plugin_dir": "/p"}, "with --plugin_dir but without --plugin_conf"),
+        ("marathon", {"plugin_dir": "/p"}, "with --plugin_dir unless --plugin_conf"),
     ],
 )
 def test_what_one_host_refuses_stops_all(
@@ -359,7 +359,7 @@ def test_a_daemon_without_a_unit_is_refused_only_a_value_that_it_lacks() -> None
     host = ModelHost()
     host.run(22, "/usr/sbin/mesos-slave", f"--master={URL}", "--gc_delay=2days")
     assert steps(read(declaring(SLAVE, {"gc_delay": "2days"}), SLAVE, host)) == []
-    with pytest.raises(StepFailed, match=r"outside mesos-slave\.service|cannot change that"):
+    with pytest.raises(StepFailed, match=r"outside mesos-slave\.service|cannot edit that"):
         steps(read(declaring(SLAVE, {"gc_delay": "3days"}), SLAVE, host))
 
 

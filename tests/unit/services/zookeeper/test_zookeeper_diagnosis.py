@@ -453,10 +453,10 @@ def complaints(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, list[st
         ("port-taken", "another process used its port when it started", "the port is free now"),
         ("snapshots-folder-has-logs", "transaction logs are in the snapshots' directory", "move log.* from "),
         ("logs-folder-has-snapshots", "snapshots are in the transaction logs' directory", "move snapshot.* from "),
-        ("no-such-id", "no server line has its id", "write myid and the server lines"),
+        ("no-such-id", "no server line has the id in myid", "write myid and the server lines"),
         ("myid-blank", "myid is not a number", "without blanks"),
         ("epochs", "the files on disk do not match each other", "copy version-2; then"),
-        ("members-beside-dynamic", "zoo.cfg has members beside dynamicConfigFile", "remove the lines server.N"),
+        ("members-beside-dynamic", "zoo.cfg has both server lines and dynamicConfigFile", "remove the lines server.N"),
         ("not-in-a-group", "the groups of zoo.cfg do not contain each voting member once", "correct group.N"),
         ("observers-alone", "there are observers and too few voting members", "at least two members"),
         ("permission", "ZooKeeper has no access to its files", "chown -R"),
@@ -658,7 +658,7 @@ def test_files_are_read_however_they_are_written(fresh: Member, shell: str) -> N
     assert stale in [finding.cause for finding in findings]
     assert [(finding.cause, finding.evidence.partition(" (")[0]) for finding in findings if finding.cause != stale] == [
         (
-            "zookeeper-env.sh has another pid file or log directory than the parameters",
+            "the pid file or log directory in zookeeper-env.sh differs from the parameters",
             f"{fresh.root}/conf/zookeeper-env.sh has ZOO_LOG_DIR=/x, expected {fresh.root}/logs",
         ),
         ("the data on disk are damaged", "log.5 is empty"),
