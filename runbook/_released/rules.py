@@ -45,4 +45,4 @@ def cuts_off(self: FilterRule, addresses: Iterable[str]) -> bool:
 
 def why_not_to_start(self: HostDaemon, finding: Finding) -> str:
     """Return why its chapter would not start the daemon as the host is now; empty if it would."""
-    return self._refusal(())
+    return self._explain_unsafe_start(())
