@@ -79,7 +79,7 @@ class ReleasedMarathon(Marathon):
         return super().of(site, timeouts=timeouts or TIMEOUTS)
 
     def versions(self, name: str) -> list[str]:
-        return self._list(self._send("GET", f"/v2/apps{_quote_app_id(name)}/versions"), "versions")
+        return self._parse_list(self._send("GET", f"/v2/apps{_quote_app_id(name)}/versions"), "versions")
 
     def compare(self, wanted: App, *, keep_instances: bool = False) -> tuple[App | None, list[AppDifference]]:
         current, found = super().compare(wanted, keep_instances=keep_instances)
@@ -96,7 +96,7 @@ class ReleasedMarathon(Marathon):
 
     def restart(self, name: str, *, force: bool = False) -> ReleasedChange:
         return ReleasedChange.of(
-            self._change(name, self._send("POST", f"/v2/apps{_quote_app_id(name)}/restart", force=force))
+            self._parse_change(name, self._send("POST", f"/v2/apps{_quote_app_id(name)}/restart", force=force))
         )
 
     def delete(self, name: str, *, force: bool = False) -> ReleasedChange:
@@ -179,7 +179,7 @@ def follow(
 
     while time.monotonic() - began < deadline:
         with suppress(ServiceError):  # tolerated until the deadline, as during an election
-            progress = deployments._progress_of(marathon, change)
+            progress = deployments._fetch_progress(marathon, change)
             if progress.done or progress.problem:
                 break
             if last != (last := replace(progress, delay=0.0)):

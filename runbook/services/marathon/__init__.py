@@ -1,4 +1,4 @@
-"""Marathon, chapter 4 of the document. Begin with `chapter`.
+"""Marathon, chapter 4 of the 2016 guide. Begin with `chapter`.
 
 `daemon` sets up the instances over SSH. `apps` deploys what they run, over HTTP. `rules` explain why either does not
 work. The rest is Marathon's API, which both use:

@@ -64,12 +64,12 @@ class _Demonstration(str):
 
 
 HELLO: str = _Demonstration(app_chapters.HELLO)
-"""The document's app (4.3), or the temporary app if the parameters do not declare that."""
+"""The 2016 guide's app (4.3), or the temporary app if the parameters do not declare that."""
 GREETING = app_chapters.GREETING
-"""What the document's app answers."""
+"""What the 2016 guide's app answers."""
 
 
-def _about(part: str = "") -> Callable[..., str]:
+def _number_app_section(part: str = "") -> Callable[..., str]:
     """Return a function that numbers a section about an app: `4.3 PART`, with the app's id unless it is `hello`."""
 
     def number(**arguments: Any) -> str:
@@ -82,7 +82,7 @@ def _about(part: str = "") -> Callable[..., str]:
 class MarathonChapter(ChapterWithApps):
     """Chapter 4: the Marathon of a site, and its apps.
 
-    Called without a name, the sections of 4.3 demonstrate Marathon with the document's app `hello`. If the parameters
+    Called without a name, the sections of 4.3 demonstrate Marathon with the 2016 guide's app `hello`. If the parameters
     do not declare it, they are checks with a temporary app, which only `apply` evaluates.
     """
 
@@ -104,6 +104,7 @@ class MarathonChapter(ChapterWithApps):
         return self.hosts("marathon").for_daemons()
 
     def examine_site(self) -> None:
+        """Refuse a Marathon in a container, and switch the run to the site with reverted settings."""
         refuse_containers(self.members.selected(), "marathon")
         self._chapter_run.use_site(self.site_with_reverted)
 
@@ -135,10 +136,10 @@ class MarathonChapter(ChapterWithApps):
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
             self.site.check_files(["marathon"], skip_unknown=self._is_inherited())
         if upgrades_daemons(review_route(self.hosts(), "marathon"), "marathon"):
-            return self._roll(upgrade=True)
+            return self._roll_instances(upgrade=True)
 
         def installation(host: HostParameters) -> list[Step]:
-            step = self._package(host)
+            step = self._build_package_step(host)
             return [*saved.java(self.site), *saved.dependencies(self.site, step.package, step.version), step]
 
         file = steps.install(self.site, needs_file=False).file
@@ -182,10 +183,10 @@ class MarathonChapter(ChapterWithApps):
         """
         if self.mode is not Mode.APPLY:
             self._show_unfinished_restore()
-        return self._roll()
+        return self._roll_instances()
 
     def _show_unfinished_restore(self) -> None:
-        """Record the precondition of a start if it is known to fail."""
+        """Record and display a failed check if a restore of Marathon's znodes has not finished."""
         try:
             outcome = restore_guard.state_is_whole(self.site)
         except ServiceError:  # a first plan precedes ZooKeeper; an apply asks again
@@ -193,16 +194,17 @@ class MarathonChapter(ChapterWithApps):
         if not outcome.holds:
             display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0, required=True))
 
-    def _roll(self, upgrade: bool = False) -> ApplyResult:
-        start_steps = partial(self._start_steps, upgrade=upgrade, awaiting=awaiting_mesos(self.members))
+    def _roll_instances(self, upgrade: bool = False) -> ApplyResult:
+        """Configure and (re)start the instances one at a time, the leader last; with `upgrade`, install first."""
+        start_steps = partial(self._build_start_steps, upgrade=upgrade, awaiting=awaiting_mesos(self.members))
         if self.mode is Mode.APPLY:
             self._restart_stalled()
         return self.members.rolling(
-            self._by_host(start_steps),
-            order=self._leader_last,
-            before=self._may_start,
-            until=lambda host: self._restarted().is_back(host.name),
-            all_well=lambda hosts: self._restarted().are_back(hosts),
+            self._bind_host_flags(start_steps),
+            order=self._order_leader_last,
+            before=self._check_may_restart,
+            until=lambda host: self._ask_during_restart().is_back(host.name),
+            all_well=lambda hosts: self._ask_during_restart().are_back(hosts),
             name="service marathon start",
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             patience=90.0,
@@ -213,22 +215,24 @@ class MarathonChapter(ChapterWithApps):
         """Restart all stalled instances at once: while one of them is left, no restarted instance may find a leader."""
         if stalled := stalls.stalled_hosts(self.members):
             hosts = self.members.only(*stalled)
-            hosts.apply(self._by_host(self._start_steps), name="restart stalled instances", confirms=False)
+            hosts.apply(
+                self._bind_host_flags(self._build_start_steps), name="restart stalled instances", confirms=False
+            )
 
-    def _by_host(
+    def _bind_host_flags(
         self, start: Callable[[HostParameters, Flags], Sequence[Step]]
     ) -> Callable[[HostParameters], Sequence[Step]]:
         masters = mesos_flags(MASTER, self.site)
         return steps_by_host(steps.flag_source(self.site), self.members, start, {"mesos_master": masters})
 
-    def _leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        return self._instances().order(hosts)
+    def _order_leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return self._ask_instances().order(hosts)
 
-    def _may_start(self, host: HostParameters) -> CheckOutcome:
-        return can_spare(self.members, host, self._restarted())
+    def _check_may_restart(self, host: HostParameters) -> CheckOutcome:
+        return can_spare(self.members, host, self._ask_during_restart())
 
-    def _restarted(self) -> Instances:
-        """Ask the instances during section 4.2, which may be about to correct the hostname of their leader."""
+    def _ask_during_restart(self) -> Instances:
+        """Return the state of all instances during section 4.2, which may yet correct the leader's hostname."""
         selected = [host.name for host in self.members.managed().selected()]
         renamable = [name for name in selected if "hostname" not in found_flags(self.site, name, "marathon")]
         return Instances.ask(self.site, renamable=renamable)
@@ -236,18 +240,18 @@ class MarathonChapter(ChapterWithApps):
     @section("4.2 leader", "One instance leads")
     def check_leader(self) -> CheckResult:
         """4.2, check: ZooKeeper, every instance that answers, and the leader itself agree on the leader."""
-        return self.check("one instance leads", lambda: self._instances().led(), deadline=90.0)
+        return self.check("one instance leads", lambda: self._ask_instances().led(), deadline=90.0)
 
     @section("4.2 instances", "Every instance answers")
     def check_instances(self) -> CheckResult:
         """4.2, check: every instance answers, has exactly one election znode, and names the same leader."""
         name = "every instance answers and names the leader"
-        return self.check(name, lambda: self._instances().complete(), deadline=90.0)
+        return self.check(name, lambda: self._ask_instances().complete(), deadline=90.0)
 
     @section("4.2 state", "The instances")
     def show_instances(self) -> Table:
-        """4.2: the current state of every instance."""
-        return self._live("marathons", if_available(self.mode, lambda: self._instances().table()))
+        """4.2: return a table of the current state of every instance."""
+        return self._live("marathons", if_available(self.mode, lambda: self._ask_instances().table()))
 
     @section("4.2 framework", "Mesos has registered the framework")
     def check_registration(self) -> CheckResult:
@@ -257,20 +261,20 @@ class MarathonChapter(ChapterWithApps):
         """
         selected_for("Marathon runs with the desired settings", self.members)
         name = "the framework is registered"
-        return self.check(name, self._registered, deadline=60.0)
+        return self.check(name, self._probe_registration, deadline=60.0)
 
     @section("4.2 store", "Marathon's data in ZooKeeper")
     def check_znode_sizes(self) -> CheckResult:
         """4.2, check: every znode of Marathon is smaller than 400 KB. ZooKeeper's limit is 1 MB."""
-        return self.check("no znode of Marathon is too large", self._stored_state, deadline=10)
+        return self.check("no znode of Marathon is too large", self._probe_znode_sizes, deadline=10)
 
     # 4.3
 
-    @section(_about(), "Run the app {name}")
+    @section(_number_app_section(), "Run the app {name}")
     def deploy_app(self, name: str = HELLO) -> ApplyResult | CheckResult:
         """4.3: create or change an app that the parameters define, and wait until its instances run.
 
-        If the document's app exists, its number of instances is kept: `scale_app` sets it later. Any other app gets the
+        If the 2016 guide's app exists, it keeps its number of instances, which `scale_app` sets. Any other app gets the
         number in its definition; without one, operators may scale it freely. Its tasks end only behind the gate
         `change-app`. An app with data outside its sandbox is restarted only behind the gate `restart-stateful-app`, and
         moved only behind `move-app-data`.
@@ -279,13 +283,13 @@ class MarathonChapter(ChapterWithApps):
         AppInvalid, … if Marathon refuses the change.
         """
         if self._is_temporary(name):
-            return self._prove("Marathon runs an app", self._stand_in.start)
-        return self._deploy(app_of(self.site, name))
+            return self._prove("Marathon runs an app", self._temporary_app.start)
+        return self._deploy_definition(app_of(self.site, name))
 
-    @section(_about(), "Run the app of {path}")
+    @section(_number_app_section(), "Run the app of {path}")
     def deploy_file(self, path: str | Path) -> ApplyResult:
-        """4.3 and 5.3: like `deploy_app`, for an app in a JSON file, as in `curl -d@marathon-test.json`."""
-        return self._deploy(app_from_file(path))
+        """4.3 and 5.3: create or change the app in a JSON file, and wait until it runs, as `deploy_app` does."""
+        return self._deploy_definition(app_from_file(path))
 
     @section(OWN_APPS, TITLE)
     def deploy_own_apps(self) -> ApplyResult:
@@ -294,7 +298,7 @@ class MarathonChapter(ChapterWithApps):
 
     @section("4.3 apps", "The apps")
     def show_apps(self) -> Table:
-        """4.3: all apps, as in Marathon's web UI. Apps that are not in the parameters are marked, but not as drift."""
+        """4.3: return a table of all apps. Those that are not in the parameters are marked, but not as drift."""
         try:
             with Marathon.of(self.site) as marathon:
                 apps = [app for app in marathon.apps() if not temporary.is_temporary(app)]
@@ -310,11 +314,11 @@ class MarathonChapter(ChapterWithApps):
         caption = f"{plural(len(frame), 'app')}{others}"
         return self._live("apps", Table(frame, caption, states=("parameters",), headings=headings))
 
-    @section(_about("tasks"), "Where it runs")
+    @section(_number_app_section("tasks"), "Where it runs")
     def show_tasks(self, name: str = HELLO) -> Table:
-        """4.3: the host and port of each instance of an app."""
-        subject = self._subject(name)
-        frame, problem = self._tasks(subject)
+        """4.3: return a table of the host and port of each instance of an app."""
+        subject = self._resolve_app_name(name)
+        frame, problem = self._fetch_tasks(subject)
         started = to_cells(frame["started"], time_cell)
         shown = frame[["task", "host", "ports", "state"]].assign(**{"started (UTC)": started})
         caption = f"{app_id(subject)}: {problem or plural(len(frame), 'task')}"
@@ -322,7 +326,7 @@ class MarathonChapter(ChapterWithApps):
             caption = "no demonstration app runs: apps() lists your apps, and tasks(NAME) the tasks of one"
         return Table(shown, caption, states=("state",))
 
-    @section(_about("answer"), "Ask it at its host and port")
+    @section(_number_app_section("answer"), "Ask it at its host and port")
     def check_app_answers(self, name: str = HELLO, text: str = GREETING) -> CheckResult:
         """4.3, check: every instance of an app answers HTTP requests at its host and port with `text`.
 
@@ -330,35 +334,35 @@ class MarathonChapter(ChapterWithApps):
         check therefore waits up to 60 s for the answers.
         """
         if self._is_temporary(name) and text == GREETING:
-            return self._prove(f"an app answers '{text}'", self._stand_in_answers)
+            return self._prove(f"an app answers '{text}'", self._probe_temporary_app)
         claim = f"{app_id(name)} answers '{text}'"
 
         def probe() -> CheckOutcome:
             outcome = app_checks.answers(self.site, name, text)
-            if self._declared(name) is None:
+            if self._find_declared_app(name) is None:
                 return outcome
             return self._unless_left_out(outcome, partial(self._without_instances, name))
 
         return self.check(claim, probe, deadline=60.0)
 
-    @section(_about("scale"), "Scale to {instances} instances")
+    @section(_number_app_section("scale"), "Scale to {instances} instances")
     def scale_app(self, name: str = HELLO, instances: int = 4) -> ApplyResult | CheckResult:
         """4.3: set the number of instances of an app, and wait until they run. Raises the errors of `deploy_app`."""
         if self._is_temporary(name):
-            return self._prove(f"Marathon scales an app to {instances}", lambda: self._stand_in.start(instances))
+            return self._prove(f"Marathon scales an app to {instances}", lambda: self._temporary_app.start(instances))
         if self.mode is Mode.APPLY and isinstance(name, _Demonstration) and self._has_own_hello():
             reason = "Marathon's app with this id is not the runbook's example: pass its name to scale it"
             return skipped(self.mode, ScaledApp.service, f"instances of {app_id(name)}", reason)
-        return self._run(ScaledApp(self.site, name, instances, gated=True))
+        return self._run_app_step(ScaledApp(self.site, name, instances, gated=True))
 
-    @section(_about("distribution"), "How it is spread over the hosts")
+    @section(_number_app_section("distribution"), "How it is spread over the hosts")
     def show_distribution(self, name: str = HELLO) -> Distribution:
-        """4.3: a picture of the instances on each host."""
-        name, hosts = self._subject(name), [host.name for host in self.site.having("mesos_slave")]
-        tasks, problem = self._tasks(name)
+        """4.3: return a picture of an app's instances on each host."""
+        name, hosts = self._resolve_app_name(name), [host.name for host in self.site.having("mesos_slave")]
+        tasks, problem = self._fetch_tasks(name)
         return Distribution(app_id(name), tasks, hosts, problem)
 
-    @section(_about("crash"), "A task that crashes comes back")
+    @section(_number_app_section("crash"), "A task that crashes comes back")
     def run_crash_drill(self, name: str = HELLO, again: bool = False) -> CheckResult | ApplyResult:
         """Beyond 4.3, a drill: kill the process of one instance on its host, and wait until Marathon replaces it.
 
@@ -370,9 +374,9 @@ class MarathonChapter(ChapterWithApps):
         It runs once for the parameters of Marathon and of the app, unless `again` or `active_checks` is set.
         """
         if self._is_temporary(name):
-            return self._crash_stand_in(again)
+            return self._crash_temporary_app(again)
         claim = f"a task of {app_id(name)} that crashes comes back"
-        remembered = self._remembered(claim, self._declared(name), again)
+        remembered = self._remembered(claim, self._find_declared_app(name), again)
         if off := why_off(self.site, remembered.again):
             return self.check(claim, lambda: CheckOutcome.not_applicable(off))
         if self.mode is not Mode.VERIFY and (reason := remembered.why_not_due()):
@@ -381,16 +385,19 @@ class MarathonChapter(ChapterWithApps):
             declare_kill(name).foresee(self.mode)
             self._foresee_crash(name)
         if self.mode is not Mode.APPLY:
-            return self._skipped(name, "the drill kills a task and runs in mode apply only", routine=True)
+            return self._record_skipped_drill(name, "the drill kills a task and runs in mode apply only", routine=True)
         try:
-            drill = self.hosts().approval.agree(self.mode, lambda: self._drill(name), self._crash_requests)
+            drill = self.hosts().approval.agree(
+                self.mode, lambda: self._prepare_drill(name), self._build_crash_requests
+            )
         except GateRefused as refused:
-            return self._skipped(name, f"{refused.message.partition(':')[0]}: {refused.hint}")
+            return self._record_skipped_drill(name, f"{refused.message.partition(':')[0]}: {refused.hint}")
         if drill is None:
-            return self._skipped(name, "no task of the app is running")
+            return self._record_skipped_drill(name, "no task of the app is running")
         return remembered.conduct(partial(self._perform_crash, drill, claim))
 
     def _perform_crash(self, drill: CrashDrill, claim: str) -> CheckResult:
+        """Kill the drill's task on its host, and record the check that Marathon replaces it within 120 s."""
         pid = drill.kill(self.hosts())
         emit_note(Note.detail(f"the drill killed the task {drill.task['id']} on {drill.host}; {NOT_COUNTED}"))
         with Marathon.of(self.site) as marathon:
@@ -402,25 +409,31 @@ class MarathonChapter(ChapterWithApps):
         silent = [
             host for host, output in self.hosts().managed().run(":", deadline=5.0).items() if output.error is not None
         ]
-        return self.check("every host that runs tasks is available", lambda: self._losses(silent), deadline=30.0)
+        return self.check(
+            "every host that runs tasks is available", lambda: self._probe_lost_hosts(silent), deadline=30.0
+        )
 
-    # operations beyond the document
+    # operations beyond the 2016 guide
 
-    @section(_about("delete"), "Delete the app {app}")
+    @section(_number_app_section("delete"), "Delete the app {app}")
     def delete_app(self, app: str, *, force: bool = False) -> ApplyResult:
         """Delete an app and end its tasks, behind the gate `delete-app`. Raises GateRefused, and the errors of
         `deploy_app`."""
-        return self._run(AbsentApp(self.site, app, force=force))
+        return self._run_app_step(AbsentApp(self.site, app, force=force))
 
     # the parts
 
-    def _instances(self) -> Instances:
+    def _ask_instances(self) -> Instances:
         """Return the state of all instances. In plan mode, ZooKeeper is asked only if an instance answers."""
         return Instances.ask(self.site, ask_zookeeper=self.mode is not Mode.PLAN)
 
-    def _registered(self) -> CheckOutcome:
+    def _probe_registration(self) -> CheckOutcome:
+        """Check that Mesos lists the framework as active, and that the leader has the desired settings.
+
+        For a leader that this run leaves out, differing settings only emit a warning.
+        """
         framework = MarathonFramework.ask(self.site)
-        leader = self._instances().leader if framework.settings else None
+        leader = self._ask_instances().leader if framework.settings else None
         if leader is None or self.hosts().targets.include(leader):
             return framework.registered()
         outcome = replace(framework, settings=()).registered()
@@ -433,31 +446,34 @@ class MarathonChapter(ChapterWithApps):
             emit_note(Note.warning(f"{text}. Apply chapter 4 to {leader} too, or change it by hand"))
         return outcome
 
-    def _stored_state(self) -> CheckOutcome:
+    def _probe_znode_sizes(self) -> CheckOutcome:
         if self.mode is Mode.PLAN:
             with Marathon.of(self.site) as marathon:
                 marathon.info()  # raises if there is no Marathon yet, and so no data
         return StoredState.ask(self.site).within_limit()
 
-    def _package(self, member: HostParameters) -> Rpm:
+    def _build_package_step(self, member: HostParameters) -> Rpm:
         def leader_last(host: str, _: Change) -> Sequence[Precondition]:
-            return [Precondition(f"{host} does not lead older instances", lambda: self._is_not_too_early(host))]
+            return [Precondition(f"{host} does not lead older instances", lambda: self._check_upgrade_order(host))]
 
         order = UpgradeOrder(self.site, "marathon", self.members, leader_last)
         return steps.install(self.site.on(member), order, needs_file=False)
 
-    def _is_not_too_early(self, host: str) -> CheckOutcome:
-        """The first new instance that leads may migrate the state, so no older one may be left by then."""
+    def _check_upgrade_order(self, host: str) -> CheckOutcome:
+        """Check that `host` is a standby, or the last instance to upgrade.
+
+        The first new instance that leads may migrate the state, so no older one may be left by then.
+        """
         others = {name: versions for name, versions in Inventory.ask(self.members).hosts.items() if name != host}
         current = ("", self.site.on(host).marathon.version)
         older = [name for name, versions in others.items() if versions.in_effect("marathon") not in current]
-        instances = self._instances()
+        instances = self._ask_instances()
         if older and instances.may_lead(host):
             text = f"{host} may lead, and {', '.join(older)} must be upgraded first"
             return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
         return CheckOutcome(True, "it is a standby, or the last instance")
 
-    def _start_steps(
+    def _build_start_steps(
         self, host: HostParameters, flags: Flags, upgrade: bool = False, awaiting: Collection[str] = ()
     ) -> Sequence[Step]:
         """Return the steps of one instance. `awaiting`: the hosts whose package of Mesos is still to be replaced."""
@@ -465,17 +481,20 @@ class MarathonChapter(ChapterWithApps):
         if upgrade:
             installation.append(OwnUnit(flags.source))
         if upgrade or self.mode is Mode.PLAN:  # a plan foresees the files and the start of a pending package
-            installation.append(self._package(host))
+            installation.append(self._build_package_step(host))
         start = steps.start_steps(self.site, host, flags, self.members, awaits_mesos=host.name in awaiting)
         return (*installation, *start)
 
-    def _deploy(self, app: App) -> ApplyResult:
+    def _deploy_definition(self, app: App) -> ApplyResult:
         is_hello = app["id"] == app_id(HELLO) and app_chapters.is_demonstration(HELLO, app)
         is_scaled = is_hello and self.site.improvements.drills
-        return self._run(DeployedApp(self.site, app, keep_instances=is_scaled, gated=True))
+        return self._run_app_step(DeployedApp(self.site, app, keep_instances=is_scaled, gated=True))
 
-    def _run(self, step: DeployedApp | ScaledApp | AbsentApp) -> ApplyResult:
-        """Run a step that changes an app. If the deployment fails, also display its findings as a table."""
+    def _run_app_step(self, step: DeployedApp | ScaledApp | AbsentApp) -> ApplyResult:
+        """Run a step on an app, and return its result.
+
+        Display the findings if the deployment fails. An app that would change is added to `_pending`.
+        """
         try:
             result = step.run(self.mode, self.hosts().approval)
         except ApplyFailed as error:
@@ -489,7 +508,7 @@ class MarathonChapter(ChapterWithApps):
     def _drilled_parameters(self) -> object:
         return [value_in_use(self.site, "marathon.version"), distinct_settings(self.site, "marathon")]
 
-    def _declared(self, name: str) -> App | None:
+    def _find_declared_app(self, name: str) -> App | None:
         return next((dict(app) for key, app in self.site.apps.items() if app_id(key) == app_id(name)), None)
 
     def _without_instances(self, name: str) -> App:
@@ -507,16 +526,17 @@ class MarathonChapter(ChapterWithApps):
             return False  # the step waits for a leader, and has a gate if it ends tasks
         return app is not None and not app_chapters.is_demonstration(HELLO, app)
 
-    def _subject(self, name: str) -> str:
+    def _resolve_app_name(self, name: str) -> str:
         return temporary.COMMAND if self._is_temporary(name) else name
 
     @property
-    def _stand_in(self) -> temporary.TemporaryApp:
+    def _temporary_app(self) -> temporary.TemporaryApp:
         self._temporary = self._temporary or temporary.TemporaryApp(self.site, temporary.greeter())
         return self._temporary
 
-    def _stand_in_answers(self) -> CheckOutcome:
-        if not (running := self._stand_in.start()).holds:
+    def _probe_temporary_app(self) -> CheckOutcome:
+        """Start the temporary app unless it runs, and check that it answers over HTTP."""
+        if not (running := self._temporary_app.start()).holds:
             return running
         outcome = app_checks.answers(self.site, temporary.COMMAND, GREETING)
         if outcome.holds or not self._slaves_without_nc:
@@ -527,14 +547,16 @@ class MarathonChapter(ChapterWithApps):
     def _slaves_without_nc(self) -> list[str]:
         return temporary.without_nc(self.hosts("mesos_slave"))
 
-    def _crash_stand_in(self, again: bool) -> CheckResult:
+    def _crash_temporary_app(self, again: bool) -> CheckResult:
+        """If the drill is due, kill a task of the temporary app, and record the check that it is replaced."""
         killed: list[tuple[CrashDrill, int]] = []
 
-        def replaced() -> CheckOutcome:
+        def probe() -> CheckOutcome:
+            """On the first call, start the app and kill one task. Check that Marathon has replaced that task."""
             if not killed:
-                if not (running := self._stand_in.start()).holds:
+                if not (running := self._temporary_app.start()).holds:
                     return running
-                if (drill := self._drill(temporary.COMMAND)) is None:
+                if (drill := self._prepare_drill(temporary.COMMAND)) is None:
                     return CheckOutcome(False, f"no task of {temporary.COMMAND} is running")
                 killed.append((drill, drill.kill(self.hosts())))
             ((drill, pid),) = killed
@@ -542,13 +564,13 @@ class MarathonChapter(ChapterWithApps):
                 return drill.replaced(marathon.app(temporary.COMMAND), pid)
 
         kill = declare_kill(temporary.COMMAND)
-        return self._prove("a task that crashes comes back", replaced, deadline=120.0, again=again, also=[kill])
+        return self._prove("a task that crashes comes back", probe, deadline=120.0, again=again, also=[kill])
 
-    def _drill(self, name: str) -> CrashDrill | None:
+    def _prepare_drill(self, name: str) -> CrashDrill | None:
         with Marathon.of(self.site) as marathon:
             return CrashDrill.of(marathon.app(name), host_names(self.site))
 
-    def _crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
+    def _build_crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
         if drill is None:
             return []
         request = drill.request(self.site)
@@ -562,28 +584,28 @@ class MarathonChapter(ChapterWithApps):
             requests = [CrashDrill.request_before_deployment(name)]
         else:
             try:
-                requests = self._crash_requests(self._drill(name))
+                requests = self._build_crash_requests(self._prepare_drill(name))
             except (ServiceError, StepFailed) as error:
                 emit_note(Note.warning(f"the drill of {app_id(name)} cannot be planned: {error.message}"))
                 return
         for request in requests:
             self.hosts().approval.expect(request)
 
-    def _tasks(self, name: str) -> tuple[pd.DataFrame, str]:
+    def _fetch_tasks(self, name: str) -> tuple[pd.DataFrame, str]:
         """Return the tasks of an app, and the reason if they are unknown."""
         try:
             return tasks_table(placed_tasks(self.site, name)), ""
         except ServiceError as error:
             return tasks_table([]), record_unavailable(self.mode, error)
 
-    def _losses(self, silent: Sequence[str]) -> CheckOutcome:
+    def _probe_lost_hosts(self, silent: Sequence[str]) -> CheckOutcome:
         registrations = Registrations.ask(self.site)
         if registrations.problem is not None:
             return CheckOutcome.of_error(registrations.problem)
         with Marathon.of(self.site) as marathon:
             return HostLosses.of(self.site, registrations, marathon.apps(), marathon.tasks(), silent).outcome()
 
-    def _skipped(self, name: str, reason: str, *, routine: bool = False) -> ApplyResult:
+    def _record_skipped_drill(self, name: str, reason: str, *, routine: bool = False) -> ApplyResult:
         return skipped(self.mode, DeployedApp.service, f"crash of {app_id(name)}", reason, routine=routine)
 
     def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:

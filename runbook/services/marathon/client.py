@@ -187,7 +187,7 @@ class Marathon(HttpClient):
     def apps(self) -> list[App]:
         """Return all apps, each with its counts (`tasksRunning`, …), deployments and last failure."""
         embeds = ["apps.counts", "apps.deployments", "apps.lastTaskFailure"]
-        apps = self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")
+        apps = self._parse_list(self._send("GET", "/v2/apps", embed=embeds), "apps")
         if any(map(lacks_results, apps)):
             return [without_fields(app, ["tasks"]) for app in self.apps_with_tasks()]
         return apps
@@ -195,16 +195,18 @@ class Marathon(HttpClient):
     def apps_with_tasks(self) -> list[App]:
         """Return all apps as `apps` does, and their tasks, without which an outdated app cannot be recognised."""
         embeds = ["apps.tasks", "apps.counts", "apps.deployments", "apps.lastTaskFailure"]
-        apps = self._list(self._send("GET", "/v2/apps", embed=embeds), "apps")
-        return self._with_health([{"tasks": [], **app} for app in apps])
+        apps = self._parse_list(self._send("GET", "/v2/apps", embed=embeds), "apps")
+        return self._add_command_health([{"tasks": [], **app} for app in apps])
 
     def app(self, name: str) -> App:
         """Return one app as `apps` does, and its tasks. Raises NotFound if it does not exist."""
         embeds = ["app.tasks", "app.counts", "app.deployments", "app.lastTaskFailure"]
-        (app,) = self._with_health([self._object(self._send("GET", _path(name), embed=embeds), "app")["app"]])
+        (app,) = self._add_command_health(
+            [self._parse_object(self._send("GET", _build_app_path(name), embed=embeds), "app")["app"]]
+        )
         return self.with_task_definitions(app)
 
-    def _with_health(self, apps: list[App]) -> list[App]:
+    def _add_command_health(self, apps: list[App]) -> list[App]:
         health = self._task_health() if any(map(lacks_results, apps)) else {}
         return [with_results(app, health) if lacks_results(app) else app for app in apps]
 
@@ -219,7 +221,9 @@ class Marathon(HttpClient):
         definitions: dict[str | None, App | None] = dict.fromkeys(versions)
         for version in versions:
             with suppress(NotFound):  # Marathon keeps only the last versions
-                definitions[version] = self._object(self._send("GET", f"{_path(app['id'])}/versions/{version}"), "id")
+                definitions[version] = self._parse_object(
+                    self._send("GET", f"{_build_app_path(app['id'])}/versions/{version}"), "id"
+                )
         tasks = [
             {**task, DEFINITION: definitions[task["version"]]} if task.get("version") in versions else task
             for task in app["tasks"]
@@ -235,22 +239,24 @@ class Marathon(HttpClient):
 
     def version_before(self, name: str, version: str) -> App | None:
         """Return the last definition of an app before `version`; None if it had none. Raises NotFound."""
-        versions = self._list(self._send("GET", f"{_path(name)}/versions"), "versions")
+        versions = self._parse_list(self._send("GET", f"{_build_app_path(name)}/versions"), "versions")
         earlier = [item for item in versions if datetime.fromisoformat(item) < datetime.fromisoformat(version)]
         if not earlier:
             return None
-        return self._object(
-            self._send("GET", f"{_path(name)}/versions/{max(earlier, key=datetime.fromisoformat)}"), "id"
+        return self._parse_object(
+            self._send("GET", f"{_build_app_path(name)}/versions/{max(earlier, key=datetime.fromisoformat)}"), "id"
         )
 
     def tasks(self, name: str | None = None) -> list[Json]:
         """Return the tasks of one app, or of all apps."""
-        return self._list(self._send("GET", "/v2/tasks" if name is None else f"{_path(name)}/tasks"), "tasks")
+        return self._parse_list(
+            self._send("GET", "/v2/tasks" if name is None else f"{_build_app_path(name)}/tasks"), "tasks"
+        )
 
     def group_dependencies(self) -> dict[str, list[str]]:
         """Return the absolute ids of the dependencies of each group that has any."""
         try:
-            unread, dependencies = [self._object(self._send("GET", "/v2/groups"), "id")], {}
+            unread, dependencies = [self._parse_object(self._send("GET", "/v2/groups"), "id")], {}
         except NotFound:
             return {}
         while unread:
@@ -274,7 +280,7 @@ class Marathon(HttpClient):
         deployments = answer.json()
         if not isinstance(deployments, list):
             raise not_marathon(answer)
-        return [{**item, "steps": [_actions(step) for step in item.get("steps", ())]} for item in deployments]
+        return [{**item, "steps": [_normalize_actions(step) for step in item.get("steps", ())]} for item in deployments]
 
     def queue(self) -> list[Json]:
         """Return Marathon's launch queue: for each app that waits for tasks, `app`, `count` (of tasks) and `delay`.
@@ -282,23 +288,23 @@ class Marathon(HttpClient):
         `delay` has `timeLeftSeconds` and `overdue`. Pods, which are in the same queue from 1.4 on, are left out.
         """
         none = {"timeLeftSeconds": 0, "overdue": False}
-        queue = self._list(self._send("GET", "/v2/queue"), "queue")
+        queue = self._parse_list(self._send("GET", "/v2/queue"), "queue")
         return [{"delay": none, **item} for item in queue if "app" in item]
 
     def info(self) -> Json:
         """Return the leader's `version`, `frameworkId`, `leader` and configuration."""
-        return self._object(self._send("GET", "/v2/info"), "version", "leader")
+        return self._parse_object(self._send("GET", "/v2/info"), "version", "leader")
 
     def leader(self) -> str:
         """Return `host:port` of the leader. Raises NoLeader."""
         try:
-            return str(self._object(self._send("GET", "/v2/leader"), "leader")["leader"])
+            return str(self._parse_object(self._send("GET", "/v2/leader"), "leader")["leader"])
         except NotFound as error:
             raise NoLeader(error.message, AWAIT_ELECTION, answer=error.answer) from error
 
     def views(self) -> list[InstanceView]:
         """Ask all instances at once, and return what each answers."""
-        return run_concurrently(lambda instance: self._view(*instance), self.instances.items())
+        return run_concurrently(lambda instance: self._fetch_view(*instance), self.instances.items())
 
     def events(self, silence: float = SILENCE) -> Iterator[Json | None]:
         """Yield the events of the event bus as they happen, and None for each heartbeat, until the connection ends.
@@ -308,7 +314,7 @@ class Marathon(HttpClient):
         without a heartbeat.
         """
         headers, errors = {"Accept": "text/event-stream"}, []
-        for name in self._leader_first():
+        for name in self._order_leader_first():
             stream = self.instances[name].stream("/v2/events", headers=headers, pause=silence, elsewhere=True)
             with ExitStack() as stack:
                 try:
@@ -326,7 +332,7 @@ class Marathon(HttpClient):
                 return
         raise errors[0]
 
-    def _leader_first(self) -> list[str]:
+    def _order_leader_first(self) -> list[str]:
         """Return the names of the instances: the leader, if it is known, then the one that answered last."""
         leader = None
         if len(self.instances) > 1:
@@ -385,7 +391,7 @@ class Marathon(HttpClient):
         name, desired = app_id(desired["id"]), self.sendable(desired, current)
         if current is None:
             answer = self._send("POST", "/v2/apps", body_of(desired), force=force or None)
-            created = self._object(answer, "id", "version")
+            created = self._parse_object(answer, "id", "version")
             deployment = next((item["id"] for item in created.get("deployments", ())), None)
             return AppChange(name, "created", deployment, created["version"])
         if not differing:
@@ -393,37 +399,39 @@ class Marathon(HttpClient):
         if [difference.field for difference in differing] == [TASKS]:
             return self.restart(name, force=force)
         desired = without_fields(desired, ["instances"]) if keep_instances else desired
-        return self._update(current, update_of(desired, differing), force=force)
+        return self._update_fields(current, update_of(desired, differing), force=force)
 
     def scale(self, name: str, instances: int, *, force: bool = False) -> AppChange:
         """Set the number of instances of an app. Raises NotFound."""
         current = self.app(name)
         if current["instances"] == instances:
             return AppChange.unchanged(current)
-        return self._update(current, {"instances": instances}, force=force)
+        return self._update_fields(current, {"instances": instances}, force=force)
 
     def set_image(self, name: str, image: str) -> AppChange:
         """Change the Docker image of an app, and nothing else. Raises NotFound."""
         current = self.app(name)
         container = current["container"]
-        return self._update(current, {"container": {**container, "docker": {**container["docker"], "image": image}}})
+        return self._update_fields(
+            current, {"container": {**container, "docker": {**container["docker"], "image": image}}}
+        )
 
-    def _update(self, current: App, update: App, *, force: bool | None = None) -> AppChange:
+    def _update_fields(self, current: App, update: App, *, force: bool | None = None) -> AppChange:
         """Replace fields of the app `current`; through its group, if Marathon accepts no other update of that app."""
         name = current["id"]
         if not (groups.outside({**current, **update}) and self._confines_dependencies()):
-            return self._change(name, self._send("PUT", _path(name), update, force=force))
+            return self._parse_change(name, self._send("PUT", _build_app_path(name), update, force=force))
         path = f"/v2/groups{quote(groups.group_of(name), safe='/')}"
-        members = self._list(self._send("GET", path), "apps")
-        return self._change(name, self._send("PUT", path, groups.update_of(members, name, update), force=force))
+        members = self._parse_list(self._send("GET", path), "apps")
+        return self._parse_change(name, self._send("PUT", path, groups.update_of(members, name, update), force=force))
 
     def deploy_unchanged(self, name: str) -> AppChange:
         """Send an update without any field. Its deployment has nothing to do and ends at once."""
-        return self._change(name, self._send("PUT", _path(name), {}))
+        return self._parse_change(name, self._send("PUT", _build_app_path(name), {}))
 
     def restart(self, name: str, *, force: bool = False) -> AppChange:
         """Replace all tasks of an app, as its upgrade strategy allows."""
-        change = self._change(name, self._send("POST", f"{_path(name)}/restart", force=force))
+        change = self._parse_change(name, self._send("POST", f"{_build_app_path(name)}/restart", force=force))
         return replace(change, restarts=True)
 
     def kill_task(self, name: str, task: str) -> None:
@@ -431,11 +439,11 @@ class Marathon(HttpClient):
 
         While a deployment locks the app, Marathon 1.1.1 accepts the request and does nothing.
         """
-        self._send("DELETE", f"{_path(name)}/tasks/{quote(task, safe='')}")
+        self._send("DELETE", f"{_build_app_path(name)}/tasks/{quote(task, safe='')}")
 
     def kill_and_scale(self, name: str, tasks: Sequence[str]) -> AppChange:
         """End the tasks with these ids, and scale the app down by the same number of instances."""
-        return self._change(name, self._send("POST", "/v2/tasks/delete", {"ids": list(tasks)}, scale=True))
+        return self._parse_change(name, self._send("POST", "/v2/tasks/delete", {"ids": list(tasks)}, scale=True))
 
     def abdicate(self) -> None:
         """Make the leader give up its leadership. Tasks continue to run."""
@@ -444,21 +452,21 @@ class Marathon(HttpClient):
     def roll_back(self, deployment: str) -> str:
         """Roll back a deployment, and return the id of the new deployment that restores the previous state."""
         answer = self._send("DELETE", f"/v2/deployments/{quote(deployment, safe='')}")
-        return str(self._object(answer, "deploymentId")["deploymentId"])
+        return str(self._parse_object(answer, "deploymentId")["deploymentId"])
 
     def delete(self, name: str, *, force: bool = False) -> AppChange:
         """Delete an app and end all its tasks."""
-        return self._change(name, self._send("DELETE", _path(name), force=force), "deleted")
+        return self._parse_change(name, self._send("DELETE", _build_app_path(name), force=force), "deleted")
 
-    def _change(self, name: str, answer: Answer, outcome: Literal["changed", "deleted"] = "changed") -> AppChange:
+    def _parse_change(self, name: str, answer: Answer, outcome: Literal["changed", "deleted"] = "changed") -> AppChange:
         """Return the result of a request that started a deployment."""
-        started = self._object(answer, "deploymentId", "version")
+        started = self._parse_object(answer, "deploymentId", "version")
         return AppChange(app_id(name), outcome, started["deploymentId"], started["version"])
 
     # requests
 
     def _send(self, method: str, path: str, body: object = None, **query: bool | list[str] | None) -> Answer:
-        """Send a request and return the answer. It is repeated while the app is locked by no deployment (`KILLING`)."""
+        """Send a request and return the answer. Retry for `KILLING` seconds while a killed task locks the app."""
 
         def attempt() -> Answer | AppLocked:
             try:
@@ -503,34 +511,34 @@ class Marathon(HttpClient):
         messages = join_failures([error.message for error in errors])
         raise type(worst)(f"no instance of Marathon answers: {messages}", worst.hint, answer=worst.answer)
 
-    def _view(self, name: str, endpoint: Endpoint) -> InstanceView:
+    def _fetch_view(self, name: str, endpoint: Endpoint) -> InstanceView:
         try:
-            info = self._object(ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
+            info = self._parse_object(ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
             return InstanceView(name, self.announced(name), problem=error.message, silent=may_serve(error), error=error)
         framework = info.get("frameworkId")
         return InstanceView(name, self.announced(name), info["version"], info["leader"], framework, info.get("elected"))
 
     @staticmethod
-    def _object(answer: Answer, *needed: str) -> Json:
+    def _parse_object(answer: Answer, *needed: str) -> Json:
         content = answer.json()
         if not isinstance(content, dict) or not content.keys() >= set(needed):
             raise not_marathon(answer)
         return content
 
     @classmethod
-    def _list(cls, answer: Answer, name: str) -> list[Any]:
-        content = cls._object(answer, name)[name]
+    def _parse_list(cls, answer: Answer, name: str) -> list[Any]:
+        content = cls._parse_object(answer, name)[name]
         if not isinstance(content, list):
             raise not_marathon(answer)
         return content
 
 
-def _path(name: str) -> str:
+def _build_app_path(name: str) -> str:
     return f"/v2/apps{quote(app_id(name), safe='/')}"
 
 
-def _actions(step: Any) -> list[Json]:
+def _normalize_actions(step: Any) -> list[Json]:
     """Return the actions of a deployment step, each with its name in `action`, as in current versions.
 
     Up to 0.15 a step is a list, later an object. In 1.1.1 the name of an action is in `type`.

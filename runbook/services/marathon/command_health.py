@@ -40,7 +40,7 @@ def health_in_mesos(site: Site) -> dict[str, bool]:
 
 
 def with_results(app: App, health: Mapping[str, bool]) -> App:
-    """Return an app in which the tasks without a result have that of `health`, and are counted by it."""
+    """Return a copy of an app in which tasks without a health result get that of `health`, and are counted."""
     completed = {**app, "tasks": []}
     for task in app["tasks"]:
         if any(task.get("healthCheckResults") or ()) or task["id"] not in health:

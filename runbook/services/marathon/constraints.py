@@ -73,7 +73,7 @@ class Constraint(NamedTuple):
                 return f"its {name} is {here}"
             case "CLUSTER" if set(groups) - {here}:
                 return f"the tasks are on {', '.join(map(str, groups))}"
-            case "IS" if _rounded(value) != _rounded(here):
+            case "IS" if _round_number(value) != _round_number(here):
                 return f"its {name} is {here}"
             case "LIKE" if not re.fullmatch(value, here):
                 return f"its {name} is {here}"
@@ -89,6 +89,6 @@ class Constraint(NamedTuple):
         return None
 
 
-def _rounded(value: str) -> str:
+def _round_number(value: str) -> str:
     """Return a number rounded to three decimal places, as Marathon compares it, and any other text unchanged."""
     return f"{round(float(value), 3):g}" if re.fullmatch(r"[0-9]+(?:\.[0-9]+)?", value) else value

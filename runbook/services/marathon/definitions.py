@@ -78,7 +78,7 @@ def app_of(site: Site, name: str) -> App:
 
 
 def app_from_file(path: str | Path) -> App:
-    """Return the app definition in a JSON file, such as the document's marathon-test.json (5.3).
+    """Return the app definition in a JSON file, such as the 2016 guide's marathon-test.json (5.3).
 
     It is validated like an app of the parameters. A relative `file:` is resolved from the directory of the JSON file.
     Raises ParameterError if the file cannot be read, or is not the valid definition of one app.
@@ -128,7 +128,7 @@ class AppDifference:
 
     def __str__(self) -> str:
         current, desired = self._sides
-        return f"{self.field}: {_shown(current)} -> {_shown(desired)}"
+        return f"{self.field}: {_format_value(current)} -> {_format_value(desired)}"
 
     @property
     def top_field(self) -> str:
@@ -139,12 +139,12 @@ class AppDifference:
     def diff(self) -> str:
         """The difference as diff lines: `-` for the current and `+` for the desired value, if there is one."""
         sides = zip("-+", self._sides, strict=True)
-        return "".join(f"{sign}{self.field}: {_shown(value)}\n" for sign, value in sides if value is not None)
+        return "".join(f"{sign}{self.field}: {_format_value(value)}\n" for sign, value in sides if value is not None)
 
     @property
     def _sides(self) -> tuple[Any, Any]:
         """The current and the desired value for display. Marathon does not say which variables have secrets."""
-        current, desired = _masked(self.field, self.current), _masked(self.field, self.desired)
+        current, desired = _mask_value(self.field, self.current), _mask_value(self.field, self.desired)
         if self.top_field == "env" and isinstance(self.current, str):
             name = self.field.removeprefix("env.")
             if not isinstance(self.desired, str) or may_have_been_secret(name, self.current, self.desired):
@@ -152,8 +152,11 @@ class AppDifference:
         return current, desired
 
 
-def _masked(field: str, value: Any) -> Any:
-    """Return the value of a field as the record of a whole app would have it. A key with dots is judged as a whole."""
+def _mask_value(field: str, value: Any) -> Any:
+    """Return the value of a field with secrets masked, as in the record of a whole app.
+
+    A key with dots is judged as a whole.
+    """
     if isinstance(value, Secret):
         return value
     top, _, name = field.partition(".")
@@ -192,14 +195,14 @@ def differences(desired: App, current: App) -> list[AppDifference]:
 
     Raises SecretError if a reference in the desired definition cannot be resolved.
     """
-    new = _normalized(_resolved(desired, secrets.names_of_secrets(desired)), current)
-    old = _normalized(current, current)
+    new = _normalize_app(_resolve_secrets(desired, secrets.names_of_secrets(desired)), current)
+    old = _normalize_app(current, current)
     if new["networks"] == ["host"] and "container" in old and not port_mappings_of(new):
         old["container"]["portMappings"] = []  # they go with the network
     found = [
         difference
         for name in sorted(new.keys() | (old.keys() & _OMITTED.keys()))
-        for difference in _compare(name, old.get(name, _OMITTED.get(name)), new.get(name, _OMITTED.get(name)))
+        for difference in _compare_values(name, old.get(name, _OMITTED.get(name)), new.get(name, _OMITTED.get(name)))
     ]
     keeps_tasks = all(difference.field == "instances" for difference in found)
     listed = MarathonApp.of(current)
@@ -210,23 +213,24 @@ def differences(desired: App, current: App) -> list[AppDifference]:
     return found
 
 
-def _normalized(app: App, stored: App) -> App:
+def _normalize_app(app: App, stored: App) -> App:
     return normal_form(app, stored) | {"id": app_id(app["id"]), "dependencies": dependencies_of(app)}
 
 
-def _compare(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
+def _compare_values(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
+    """Yield the differences between two values of a field, recursively. Possible secrets become `Secret`."""
     match current, desired:
         case dict(), dict():
             yield from _compare_objects(field, current, desired)
         case list(), list() if len(current) == len(desired) and all(isinstance(item, dict) for item in desired):
-            for number, (old, new) in enumerate(_pairs(field, current, desired)):
-                yield from _compare(f"{field}[{number}]", old, new)
+            for number, (old, new) in enumerate(_pair_items(field, current, desired)):
+                yield from _compare_values(f"{field}[{number}]", old, new)
         case str(), Secret():
             if Secret(current) != desired:
                 yield AppDifference(field, Secret(current), desired)
         case list(), list() if _has_secret(desired):  # such as `args`: any current item may be an older secret
             if len(current) != len(desired) or any(
-                any(_compare(field, *pair)) for pair in zip(current, desired, strict=True)
+                any(_compare_values(field, *pair)) for pair in zip(current, desired, strict=True)
             ):
                 yield AppDifference(field, Secret(json.dumps(current)), desired)
         case None, dict() if not desired and field.endswith(".labels"):
@@ -236,8 +240,9 @@ def _compare(field: str, current: Any, desired: Any) -> Iterator[AppDifference]:
 
 
 def _compare_objects(field: str, current: App, desired: App) -> Iterator[AppDifference]:
+    """Yield the differences between the keys of two objects, without Marathon's own choices and defaults."""
     if _COMPARED_AS_ONE.fullmatch(field):
-        if any(any(_compare(name, current.get(name), desired.get(name))) for name in current | desired):
+        if any(any(_compare_values(name, current.get(name), desired.get(name))) for name in current | desired):
             yield AppDifference(field, Secret(json.dumps(current)) if _has_secret(desired) else current, desired)
         return
     has_free_keys = field in ("env", "labels", "secrets") or field.endswith((".labels", ".options"))
@@ -249,7 +254,7 @@ def _compare_objects(field: str, current: App, desired: App) -> Iterator[AppDiff
             continue
         if field == "env" and isinstance(old, str) and not isinstance(new, str | Secret):
             old = Secret(old)  # the current value may be a secret
-        yield from _compare(f"{field}.{name}", old, new)
+        yield from _compare_values(f"{field}.{name}", old, new)
 
 
 def _is_satisfied(field: str, name: str, current: Any, desired: Any) -> bool:
@@ -264,7 +269,7 @@ def _is_satisfied(field: str, name: str, current: Any, desired: Any) -> bool:
     return current in unset and desired in unset
 
 
-def _pairs(field: str, current: list[App], desired: list[App]) -> Iterator[tuple[App, App]]:
+def _pair_items(field: str, current: list[App], desired: list[App]) -> Iterator[tuple[App, App]]:
     """Yield pairs of a current and a desired item to compare.
 
     Health checks and volumes are matched by content, because their order has no meaning; other items by position.
@@ -274,7 +279,7 @@ def _pairs(field: str, current: list[App], desired: list[App]) -> Iterator[tuple
         return
     left = list(current)
     for new in desired:
-        old = next((item for item in left if not list(_compare(field, item, new))), left[0])
+        old = next((item for item in left if not list(_compare_values(field, item, new))), left[0])
         left.remove(old)
         yield old, new
 
@@ -282,22 +287,22 @@ def _pairs(field: str, current: list[App], desired: list[App]) -> Iterator[tuple
 def field_values(app: App) -> dict[str, str]:
     """Return each value of a definition as text, by field path; secrets are shown as references or masked."""
     return {
-        path: _shown(leaf)
+        path: _format_value(leaf)
         for name, value in app.items()
         if name not in STATE and name != "id"
-        for path, leaf in _leaves(name, value)
+        for path, leaf in _flatten_fields(name, value)
     }
 
 
-def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:
+def _flatten_fields(path: str, value: Any) -> Iterator[tuple[str, Any]]:
     if isinstance(value, dict) and value and not secrets.is_reference(value):
         for name, inner in value.items():
-            yield from _leaves(f"{path}.{name}", inner)
+            yield from _flatten_fields(f"{path}.{name}", inner)
     else:
         yield path, value
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if value is None:
         return "nothing"
     return MASK if isinstance(value, Secret) else json.dumps(value, ensure_ascii=False, default=str)
@@ -319,7 +324,7 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     fields = {difference.top_field for difference in found} - {TASKS}
     if fields == {"instances"}:  # a whole definition may restart tasks, if it differs in what is not compared
         return {"id": app_id(desired["id"]), "instances": desired["instances"]}
-    reset = _fields_to_reset(desired, fields, found)
+    reset = _select_fields_to_reset(desired, fields, found)
     _refuse_removals(desired, reset)
     body = body_of({**reset, **desired})
     if uris := body.pop("uris", None):  # a PUT would extract every file, and a POST only the archives
@@ -330,7 +335,7 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     return body
 
 
-def _fields_to_reset(desired: App, fields: set[str], differences: Iterable[AppDifference]) -> App:
+def _select_fields_to_reset(desired: App, fields: set[str], differences: Iterable[AppDifference]) -> App:
     """Return the default of each of the differing `fields` that `desired` omits; None if it has no default."""
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}
     reset = {name: _OMITTED[name] for name in fields - given if name in _OMITTED}
@@ -378,13 +383,13 @@ def as_request(app: App) -> App:
 # references to secrets
 
 
-def _resolved(value: Any, names: Collection[str]) -> Any:
+def _resolve_secrets(value: Any, names: Collection[str]) -> Any:
     """Return a definition with a `Secret` for each reference. `names` are those of Marathon's own secrets."""
     if secrets.is_reference(value, names) or isinstance(value, SecretReference):
         return Secret(secrets.reveal(value))
     if isinstance(value, dict):
-        return {name: _resolved(item, names) for name, item in value.items()}
-    return [_resolved(item, names) for item in value] if isinstance(value, list) else value
+        return {name: _resolve_secrets(item, names) for name, item in value.items()}
+    return [_resolve_secrets(item, names) for item in value] if isinstance(value, list) else value
 
 
 def _has_secret(value: Any) -> bool:
@@ -423,13 +428,13 @@ def dropped_fields(app: App, version: str) -> tuple[str, ...]:
 
     For a version between two recorded ones, these are the fields that neither of the two has, or that came later.
     """
-    known = frozenset[str]().union(*map(fields_of, _nearest(version)))
+    known = frozenset[str]().union(*map(fields_of, _find_nearest_versions(version)))
     if minor_version(version) >= (1, 5) and (app.get("ipAddress") or {}).get("groups"):
         known -= {"ipAddress.groups"}  # still in the schema, but lost in the translation to `networks`
     known -= {name for name, since in _SINCE.items() if minor_version(version) < since}
     if minor_version(version) >= (1, 6) and not any("persistent" in volume for volume in volumes_of(app)):
         known -= {"residency"}  # derived from the volumes (AppConversion.scala)
-    return tuple(name for name, path in _paths(app) if not _is_known(path, known))
+    return tuple(name for name, path in _walk_fields(app) if not _is_known(path, known))
 
 
 def depends_on_version(app: App) -> bool:
@@ -458,7 +463,7 @@ def minor_version(version: str) -> tuple[int, ...]:
     return version_numbers(version)[:2] or (1, 1)
 
 
-def _nearest(version: str) -> tuple[str, ...]:
+def _find_nearest_versions(version: str) -> tuple[str, ...]:
     """Return the recorded versions with the same major and minor number, or else the ones just before and after."""
     minor = minor_version(version)
     same = tuple(recorded for recorded in RECORDED if minor_version(recorded) == minor)
@@ -471,7 +476,7 @@ def _is_known(path: tuple[str, ...], known: frozenset[str]) -> bool:
     return ".".join(path) in known or any(".".join((*path[:n], ANYTHING)) in known for n in range(1, len(path)))
 
 
-def _paths(value: Any, name: str = "", path: tuple[str, ...] = ()) -> Iterator[tuple[str, tuple[str, ...]]]:
+def _walk_fields(value: Any, name: str = "", path: tuple[str, ...] = ()) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield each field with its name (`healthChecks[0].path`) and its path (`healthChecks`, `path`)."""
     if isinstance(value, dict):
         for key, inner in value.items():
@@ -479,7 +484,7 @@ def _paths(value: Any, name: str = "", path: tuple[str, ...] = ()) -> Iterator[t
                 continue
             own = f"{name}.{key}" if name else str(key)
             yield own, (*path, str(key))
-            yield from _paths(inner, own, (*path, str(key)))
+            yield from _walk_fields(inner, own, (*path, str(key)))
     elif isinstance(value, list):
         for number, item in enumerate(value):
-            yield from _paths(item, f"{name}[{number}]", path)
+            yield from _walk_fields(item, f"{name}[{number}]", path)

@@ -34,11 +34,11 @@ from runbook.services.common.http.client import SUCCESS, Answer, Endpoint
 
 
 def ask(endpoint: Endpoint, method: str, path: str, body: object, params: Mapping[str, str | list[str]]) -> Answer:
-    """Send a request to one instance and return its answer. Raises the exception that matches an error (`_refuse`)."""
+    """Send a request to one instance and return its answer. An error answer raises the exception of `_raise_for`."""
     headers = {"Accept": "application/json"} | ({} if method == "GET" else {"Content-Type": "application/json"})
     answer = endpoint.request(method, path, params=params, body=body, headers=headers, expect=_NO_REDIRECT)
     if answer.status not in SUCCESS:
-        _refuse(_reason(endpoint, method, path, answer), answer)
+        _raise_for(_describe_refusal(endpoint, method, path, answer), answer)
     if answer.status == 200 and not answer.text and "x-marathon-leader" not in answer.headers:
         reason = f"{endpoint.name} ({endpoint.url}): {method} {path}: the leader did not answer this standby"
         raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
@@ -60,9 +60,9 @@ _NOT_RECEIVED = (_NO_LEADER, _REFUSED, "too many concurrent requests")  # the la
 _TOO_MANY_DEPLOYMENTS = re.compile(r"Max number \(\d+\) of running deployments")  # Exception.scala: status 403
 
 
-def _refuse(reason: str, answer: Answer) -> NoReturn:
+def _raise_for(reason: str, answer: Answer) -> NoReturn:
     """Raise the exception that matches an error answer, with `reason` in its message."""
-    content, text = _json(answer), answer.text.lower()
+    content, text = _parse_json_object(answer), answer.text.lower()
     match answer.status:
         case 400:
             raise RequestMalformed(reason, "correct the definition", answer=answer)
@@ -96,7 +96,7 @@ def _refuse(reason: str, answer: Answer) -> NoReturn:
             raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
         case 500 if _WHILE_PROXYING in text:
             raise LeaderUnreachable(reason, _CHECK_LEADER, answer=answer)
-        case 503 if _possibly_received(answer, text):
+        case 503 if _may_have_reached_leader(answer, text):
             raise EndpointTimeout(
                 f"{reason}; the leader may have received the request and carry it out later",
                 "check the app and the deployments before you send it again; check the leader's load",
@@ -108,7 +108,7 @@ def _refuse(reason: str, answer: Answer) -> NoReturn:
             raise UnexpectedAnswer(reason, "read the log of Marathon", answer=answer)
 
 
-def _possibly_received(answer: Answer, text: str) -> bool:
+def _may_have_reached_leader(answer: Answer, text: str) -> bool:
     """Whether a leader may have received a request that was answered with 503.
 
     An answer in HTML or without a body comes from Marathon's filters or from Jetty, which refuse a request before a
@@ -121,35 +121,36 @@ def _possibly_received(answer: Answer, text: str) -> bool:
     return bool(text.strip()) and not html
 
 
-def _reason(endpoint: Endpoint, method: str, path: str, answer: Answer) -> str:
+def _describe_refusal(endpoint: Endpoint, method: str, path: str, answer: Answer) -> str:
     """Return the refused request and Marathon's reason in one line.
 
     Secrets are masked, because the reason may quote the request.
     """
-    content = _json(answer)
+    content = _parse_json_object(answer)
     if content is None:
         reason = f"{answer.status} {answer.excerpt()}"
     else:
         details = content.get("details")
         if isinstance(details, list):
-            details = "; ".join(map(_detail, details))
+            details = "; ".join(map(_format_detail, details))
         reason = str(content.get("message", json.dumps(content))) + (f": {details}" if details else "")
     return mask(f"{endpoint.name} ({endpoint.url}): {method} {path}: {reason}")
 
 
-def _detail(detail: Any) -> str:
+def _format_detail(detail: Any) -> str:
     if not isinstance(detail, dict):
         return str(detail)
     return f"{detail.get('path', '')} {', '.join(map(str, detail.get('errors', ())))}".strip()
 
 
-def _json(answer: Answer) -> dict[str, Any] | None:
+def _parse_json_object(answer: Answer) -> dict[str, Any] | None:
     """Return the JSON object in the body of an answer; None if there is none or it is empty."""
     content = answer.json_or_none()
     return content if isinstance(content, dict) and content else None
 
 
 def not_marathon(answer: Answer) -> UnexpectedAnswer:
+    """Return the error for an answer that does not come from Marathon."""
     return UnexpectedAnswer(
         f"{answer.url} does not answer like Marathon: {answer.status} {answer.excerpt()}",
         "check that the address and port belong to Marathon",

@@ -1,4 +1,4 @@
-"""What `status` and the rules ask Marathon, once for each reading."""
+"""The requests that `status` and the rules send to Marathon. Each is sent once per reading of the cluster."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
             "image": app.image or None,
             "cmd": mask_data(app.raw.get("cmd")),
             "deployment": ", ".join(app.deployments) or None,
-            "last_failure": _failure(app.raw.get("lastTaskFailure")),
+            "last_failure": _describe_failure(app.raw.get("lastTaskFailure")),
         }
         for app in map(MarathonApp.of, apps)
     ]
@@ -109,7 +109,7 @@ def task_place(task: MarathonTask, names: Mapping[str, str]) -> str:
     return f"{names.get(task.host, task.host)}:{', '.join(map(str, task.ports))}"
 
 
-def _failure(failure: Mapping[str, Any] | None) -> str | None:
+def _describe_failure(failure: Mapping[str, Any] | None) -> str | None:
     if not failure:
         return None
     message = mask(failure.get("message") or "no reason given")

@@ -15,7 +15,10 @@ from runbook.services.registry import docker_errors
 BOARD = "runbook board SITE"
 
 
-def _revealed(name: str, cause: str, pattern: str, hint: str, source: str, follows: Area | None = None) -> KnownCause:
+def _define_logged_cause(
+    name: str, cause: str, pattern: str, hint: str, source: str, follows: Area | None = None
+) -> KnownCause:
+    """Return a cause that is recognized by `pattern` in a task's status, stderr or log."""
     return KnownCause(
         f"app.{name}",
         cause,
@@ -28,21 +31,21 @@ def _revealed(name: str, cause: str, pattern: str, hint: str, source: str, follo
     )
 
 
-OUT_OF_MEMORY = _revealed(
+OUT_OF_MEMORY = _define_logged_cause(
     "out-of-memory",
     "a task exceeded its memory limit",
     r"Memory limit exceeded|OOMKilled",
     "raise mem of {app}, which is {mem} MB",
     "d2iq-archive/marathon#1306",
 )
-PORT_TAKEN = _revealed(
+PORT_TAKEN = _define_logged_cause(
     "port-taken",
     "another process has the port of a task",
     r"port is already allocated|address already in use",
     "stop that process on {host} if it is unused, or remove its port from mesos.slave.ports",
     "d2iq-archive/marathon#769; Docker, libnetwork's portallocator",
 )
-REGISTRY_REFUSES = _revealed(
+REGISTRY_REFUSES = _define_logged_cause(
     "pull-denied",
     "the registry refuses to hand out the image",
     "",
@@ -50,7 +53,7 @@ REGISTRY_REFUSES = _revealed(
     "d2iq-archive/marathon#1482",
     follows=Area.REGISTRY,
 )
-IMAGE_MISSING = _revealed(
+IMAGE_MISSING = _define_logged_cause(
     "image-missing",
     "the image is not in the registry",
     "",
@@ -58,7 +61,7 @@ IMAGE_MISSING = _revealed(
     "mesosphere-backup/multiverse#93",
     follows=Area.REGISTRY,
 )
-PULL_FAILS = _revealed(
+PULL_FAILS = _define_logged_cause(
     "pull-fails",
     "the image cannot be pulled",
     r"Failed to (?:run )?'[^']*docker[^']* pull ",
@@ -74,21 +77,21 @@ REVEALED = (
     OUT_OF_MEMORY,
     PORT_TAKEN,
     *PULLS,
-    _revealed(
+    _define_logged_cause(
         "no-containerizer",
         "a Docker task reached a slave without the containerizer docker",
         r"[Nn]one of the enabled containerizers",
         "set mesos.slave.containerizers to docker,mesos, and apply chapter 5",
         "daskos/mentor#41; Mesos, src/slave/slave.cpp",
     ),
-    _revealed(
+    _define_logged_cause(
         "docker-too-new",
         "the slave cannot read the images of Docker 26 and later",
         r"Unable to find 'ContainerConfig",
         "set docker.version to 25 or earlier, and apply chapter 5",
         "Mesos 0.28.0, src/docker/docker.cpp; Docker 26.0.0, docs/api/version-history.md",
     ),
-    _revealed(
+    _define_logged_cause(
         "starts-too-slowly",
         "the task did not start in time, usually because of a slow pull",
         r"(?:because it|Executor) did not register within|Failed to launch container: discarded",
@@ -96,21 +99,21 @@ REVEALED = (
         "chapter 3",
         "Mesos 0.28.0, src/slave/slave.cpp",
     ),
-    _revealed(
+    _define_logged_cause(
         "fetch-fails",
         "a URI of the app cannot be fetched",
         r"Failed to fetch (?:all URIs|')",
         "make the file available to {host}, or correct the uris of {app}",
         "d2iq-archive/marathon#2369",
     ),
-    _revealed(
+    _define_logged_cause(
         "user-missing",
         "the user of the task does not exist on its host",
         r"Failed to get user information for|unable to find user|No such user",
         "create that user on {host}, or correct the user of {app}",
         "stout, os/posix/chown.hpp; runc, libcontainer/user/user.go",
     ),
-    _revealed(
+    _define_logged_cause(
         "health-check-kills",
         "Marathon ends tasks that fail their health check",
         r"killed since health check failed",
@@ -121,36 +124,36 @@ REVEALED = (
 """The causes that a line reveals. Of several, the first counts."""
 
 
-def _ended(name: str, cause: str, hint: str, source: str) -> KnownCause:
+def _define_status_cause(name: str, cause: str, hint: str, source: str) -> KnownCause:
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=Kind.EFFECT)
 
 
-KILLED = _ended(
+KILLED = _define_status_cause(
     "killed",
     "tasks are killed",
     "a restart of Docker and `docker kill` cause this too. Only if dmesg on {host} shows oom-killer, raise mem of "
     "{app}, which is {mem} MB",
     "bash(1): the exit status 137 is 128 + SIGKILL",
 )
-NO_COMMAND = _ended(
+NO_COMMAND = _define_status_cause(
     "command-not-found",
     "the command of the app is missing or not executable",
     "correct the command of {app}, or provide that program in its image, in its sandbox or on {host}",
     "bash(1), docker-run(1): exit statuses 126 and 127",
 )
-NO_EXECUTOR = _ended(
+NO_EXECUTOR = _define_status_cause(
     "executor-ends",
     "tasks end without a reason in their status",
     "Mesos 0.28 gives the cause only in the slave's log on {host}; a Docker task needs the containerizer docker there",
     "Mesos 0.28.0, src/slave/slave.cpp",
 )
-LOST = _ended(
+LOST = _define_status_cause(
     "task-lost",
     "a task is lost with its slave",
     "start {host} and its slave, or wait until Marathon replaces the task",
     "Mesos 0.28.0, docs/high-availability-framework-guide.md",
 )
-FAILS = _ended(
+FAILS = _define_status_cause(
     "tasks-fail",
     "tasks fail",
     "correct the command, settings or image of {app}; the board shows stderr in the task's sandbox",
@@ -171,16 +174,18 @@ def explain_failure(
     values: `app`, `image` and `mem` for the hint, and `host` if it has a better name.
     """
     message = " ".join(mask(failure.get("message") or "(no message)").split())
-    revealed = dict(logged([*logs, *stderr, message], REVEALED))
-    cause = next((cause for cause in REVEALED if cause in revealed), None) or _by_status(failure["state"], message)
+    lines_by_cause = dict(logged([*logs, *stderr, message], REVEALED))
+    cause = next((cause for cause in REVEALED if cause in lines_by_cause), None) or _classify_by_status(
+        failure["state"], message
+    )
     if cause is PULL_FAILS:
-        output = message if _is_pull(message) else revealed[cause]
+        output = message if _is_pull(message) else lines_by_cause[cause]
         output = output.rpartition("stderr = ")[2]  # without the command, which is long
         evidence = f"{failure['state']}: pull of {values['image']}: {output} ({failure['taskId']}){note}"
         return _find_pull_cause(output).finding(failure["host"], evidence, involves=(), severity=None, **values)
     printed = [line.strip() for line in stderr if line.strip() and not _OF_MESOS.match(line)]
-    if cause in revealed and cause.pattern and not cause.pattern.search(message):
-        evidence = f"{failure['state']}: {revealed[cause]}"
+    if cause in lines_by_cause and cause.pattern and not cause.pattern.search(message):
+        evidence = f"{failure['state']}: {lines_by_cause[cause]}"
     else:
         evidence = f"{failure['state']}: {message}"
         if printed:
@@ -204,7 +209,8 @@ def _find_pull_cause(output: str) -> KnownCause:
     return replace(cause, hint=f"{known.cause}: {known.hint}")
 
 
-def _by_status(state: str, message: str) -> KnownCause:
+def _classify_by_status(state: str, message: str) -> KnownCause:
+    """Return the cause of a failure from the task's last state and message alone."""
     if state in ("TASK_LOST", "TASK_UNREACHABLE", "TASK_GONE"):
         return LOST
     if re.search(r"status 137\b|signal Killed", message):

@@ -105,7 +105,7 @@ def move(monkeypatch: pytest.MonkeyPatch) -> Move:
     monkeypatch.setattr(Marathon, "app", lambda marathon, name: move.apps[name])
     monkeypatch.setattr(Marathon, "set_image", set_image)
     monkeypatch.setattr(AppImage, "verify", lambda *_: None)
-    monkeypatch.setattr("runbook.services.marathon.apps.shared_data._listed", lambda listing: ())
+    monkeypatch.setattr("runbook.services.marathon.apps.shared_data._list_writers", lambda listing: ())
     return move
 
 

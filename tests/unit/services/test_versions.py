@@ -557,7 +557,7 @@ def test_the_leader_of_marathon_is_upgraded_last(
     monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1"))
     chapter = MarathonChapter(site(marathon="1.1.7-1"), Mode.APPLY)
     monkeypatch.setattr(chapter, "hosts", partial(Hosts.of, chapter.site))
-    preconditions = chapter._package(site().hosts[0]).preconditions(name, Change("", gate=UPGRADE))
+    preconditions = chapter._build_package_step(site().hosts[0]).preconditions(name, Change("", gate=UPGRADE))
     assert [precondition.probe().holds for precondition in preconditions] == [True, allowed]
 
 

@@ -1,4 +1,4 @@
-"""The one account of where a task of an app fits: for deployments, drains, the daily check and the board.
+"""Forecast on which slaves a task of an app fits: for deployments, drains, the daily check and the board.
 
 It is a forecast: Marathon takes the first offer that fits, and other frameworks take resources too. Marathon 1.1 only
 reports that a task waits, not why.
@@ -81,7 +81,10 @@ class AppPlacement:
 
 
 class ClusterCapacity:
-    """The slaves as a Marathon with this `role` and `version` sees them. `take` and `release` change the account."""
+    """The slaves' resources as a Marathon with this `role` and `version` sees them.
+
+    Only in memory: `take` and `release` change the amounts in use.
+    """
 
     def __init__(self, slaves: Iterable[SlaveRecord], role: str | None = None, version: str | None = None) -> None:
         self._slaves = {slave.id: slave for slave in slaves}
@@ -93,7 +96,7 @@ class ClusterCapacity:
         return self._slaves.values()
 
     def seen_by(self, marathon: Marathon) -> ClusterCapacity:
-        """Return the account with the role and the version of Marathon.
+        """Return the same slaves with Marathon's role and version, or `self` if these are not needed.
 
         Marathon is asked only if a slave has reserved resources, or an attribute that is no text. If it does not
         answer, reserved resources are a doubt.
@@ -109,7 +112,7 @@ class ClusterCapacity:
         return ClusterCapacity(self.slaves, role, str(info["version"]))
 
     def of_host(self, hostname: str) -> ClusterCapacity:
-        """Return a separate account of the slaves with this hostname. An earlier registration may be listed too."""
+        """Return a copy with only the slaves of this hostname. An earlier registration may be listed too."""
         slaves = (slave for slave in self.slaves if slave.hostname == hostname)
         return ClusterCapacity(slaves, self._role, self._version)
 
@@ -124,8 +127,8 @@ class ClusterCapacity:
         app = MarathonApp.of(app)
         tasks = app.tasks if beside is None else beside
         peers = [task for task in tasks if task.may_run and not task.is_before(app.changed_at)]
-        occupied = [self._attributes(task.slave_id, task.host) for task in peers]
-        fits = [self._fit(app, slave, occupied) for slave in self.slaves if slave.id not in without]
+        occupied = [self._read_attributes(task.slave_id, task.host) for task in peers]
+        fits = [self._assess_slave(app, slave, occupied) for slave in self.slaves if slave.id not in without]
         counts = Counter(task.slave_id for task in peers)
 
         def rank(fit: SlaveFit) -> tuple[bool, int, float]:
@@ -134,7 +137,7 @@ class ClusterCapacity:
         return AppPlacement(fits, min((fit for fit in fits if not fit.lacks), key=rank, default=None))
 
     def take(self, app: MarathonApp, fit: SlaveFit) -> MarathonTask:
-        """Count a new task of an app on a slave that `place` has just returned, and return that task."""
+        """Count one more task of an app as used on the slave of `fit`, from `place`. Return that task."""
         slave, fixed = fit.slave, PortRanges.of(filter(None, app.host_ports))
         ports = fixed | PortRanges.of(islice(slave.free.ports - fixed, app.host_ports.count(0)))
         used = slave.used_resources + replace(app.resources, ports=ports)
@@ -149,7 +152,7 @@ class ClusterCapacity:
                 self._slaves[slave.id] = replace(slave, used_resources=slave.used_resources - held)
 
     def crowded_out(self, lost: SlaveRecord, apps: Iterable[MarathonApp]) -> Iterator[str]:
-        """Yield the ids of the apps with a task on a slave that, after its loss, only a lack of room keeps waiting."""
+        """Yield the ids of the apps whose tasks on the slave `lost` would find no room on the other slaves."""
         rest = ClusterCapacity((slave for slave in self.slaves if slave is not lost), self._role, self._version)
         for app in (app for app in apps if not app.is_resident):
             tasks = [task for task in app.instance_tasks if task.slave_id != lost.id]
@@ -179,24 +182,25 @@ class ClusterCapacity:
 
         return min(zip(map(usable, shares), self.slaves, strict=True), key=lambda pair: pair[0])
 
-    def _fit(self, app: MarathonApp, slave: SlaveRecord, occupied: Sequence[Mapping[str, str]]) -> SlaveFit:
+    def _assess_slave(self, app: MarathonApp, slave: SlaveRecord, occupied: Sequence[Mapping[str, str]]) -> SlaveFit:
+        """Return what a slave lacks for one more task of an app, and what cannot be decided."""
         lacks = [] if slave.active else [Lack(Shortage.INACTIVE, "it is not active")]
-        lacks += _missing(app, slave.free, slave.resources)
+        lacks += _find_shortages(app, slave.free, slave.resources)
         doubts = [f"gpus: {app.gpus:g} needed, number of free ones unknown"] if app.gpus else []
         if not lacks and (slave.reserved_resources or app.accepted_roles):
-            lacks, doubt = self._within_roles(app, slave)
+            lacks, doubt = self._check_roles(app, slave)
             doubts += doubt
-        attributes = self._attributes(slave.id, slave.hostname)
+        attributes = self._read_attributes(slave.id, slave.hostname)
         for constraint in app.constraints:
             subject = f"constraint {constraint}"
             if problem := constraint.doubt(attributes):
                 doubts.append(f"{subject}: {problem}")
             elif violation := constraint.violation(attributes, occupied):
-                misread = self._misread(constraint.field, slave.attribute_texts.get(constraint.field, ""))
+                misread = self._describe_misreading(constraint.field, slave.attribute_texts.get(constraint.field, ""))
                 lacks.append(Lack(Shortage.MISREAD if misread else Shortage.CONSTRAINT, subject, misread or violation))
         return SlaveFit(slave, lacks, doubts)
 
-    def _within_roles(self, app: MarathonApp, slave: SlaveRecord) -> tuple[list[Lack], list[str]]:
+    def _check_roles(self, app: MarathonApp, slave: SlaveRecord) -> tuple[list[Lack], list[str]]:
         """Return the lack or the doubt that comes from the roles of a slave's resources.
 
         Mesos offers Marathon unreserved resources and those of its role (from 1.9 on: of the app's role), of which the
@@ -207,33 +211,36 @@ class ClusterCapacity:
         possibly = refused | (by_role.keys() - {"*", role or "*"})  # the roles that may be withheld from the app
         surely = possibly if role else refused
         most = slave.resources - sum((by_role[name] for name in surely), MesosAmounts())
-        if missing := list(_missing(app, replace(most, ports=most.ports - slave.used_resources.ports), most)):
+        if missing := list(_find_shortages(app, replace(most, ports=most.ports - slave.used_resources.ports), most)):
             amounts = (
                 f"{name} {app.resources.amount(name):g} of {most.amount(name):g}" if name in SCALARS else "ports"
                 for _, name, _ in missing
             )
-            detail = f"it needs {', '.join(dict.fromkeys(amounts))}, and cannot use {_resources_of(surely)}"
+            detail = f"it needs {', '.join(dict.fromkeys(amounts))}, and cannot use {_describe_reservations(surely)}"
             return [Lack(Shortage.ROLES, "roles", detail)], []
         least = slave.free - sum((by_role[name] for name in possibly), MesosAmounts())
-        if any(_missing(app, least, slave.resources)):
-            return [], [f"roles: unknown how much is free outside {_resources_of(possibly)}"]
+        if any(_find_shortages(app, least, slave.resources)):
+            return [], [f"roles: unknown how much is free outside {_describe_reservations(possibly)}"]
         return [], []
 
-    def _attributes(self, slave_id: str | None, hostname: str) -> dict[str, str]:
+    def _read_attributes(self, slave_id: str | None, hostname: str) -> dict[str, str]:
         """Return the attributes of a slave as Marathon reads them; only the hostname of one that is not listed."""
         if (slave := self._slaves.get(slave_id or "")) is None:
             return {"hostname": hostname}
-        texts = {name: "" if self._misread(name, value) else value for name, value in slave.attribute_texts.items()}
+        texts = {
+            name: "" if self._describe_misreading(name, value) else value
+            for name, value in slave.attribute_texts.items()
+        }
         return texts | {"hostname": slave.hostname}
 
-    def _misread(self, name: str, value: str) -> str | None:
+    def _describe_misreading(self, name: str, value: str) -> str | None:
         """Return how Marathon misreads an attribute, or None. Up to 1.1 it reads only values that are texts."""
         if self._version and minor_version(self._version) < (1, 2) and _NO_TEXT.fullmatch(value):
             return f"Marathon {self._version} reads {name}:{value} as empty, because the value is no text"
         return None
 
 
-def _missing(app: MarathonApp, free: MesosAmounts, total: MesosAmounts) -> Iterator[Lack]:
+def _find_shortages(app: MarathonApp, free: MesosAmounts, total: MesosAmounts) -> Iterator[Lack]:
     """Yield what a task of an app needs beyond the `free` part of a slave's `total`."""
     for name in SCALARS:
         if (needed := app.resources.amount(name)) > max(free.amount(name), 0.0):
@@ -250,6 +257,6 @@ def _missing(app: MarathonApp, free: MesosAmounts, total: MesosAmounts) -> Itera
         yield Lack(Shortage.AMOUNT, "ports", f"{any_port} needed, {left} free")
 
 
-def _resources_of(roles: Iterable[str]) -> str:
+def _describe_reservations(roles: Iterable[str]) -> str:
     names = (f"reserved for {role}" if role != "*" else "unreserved" for role in sorted(roles))
     return f"the resources that are {' or '.join(names)}"

@@ -84,6 +84,7 @@ class ChapterWithApps(Chapter):
         return [key for key, chapter in own_apps(self.site).items() if chapter == self.number]
 
     def _skip_own_apps(self) -> None:
+        """Record and print each own app of this chapter as skipped."""
         reason = "no cell rolls it out: add one that calls deploy_own_apps(), or use `runbook apply`"
         with self.section(self.OWN_APPS, TITLE):
             for key in self._own_keys:
@@ -107,6 +108,7 @@ class ChapterWithApps(Chapter):
         return None
 
     def _remembered(self, claim: str, app: object = None, again: bool = False) -> RememberedDrill:
+        """Return the drill for a claim. It is due again when `app` or the drilled parameters change."""
         configuration = [self._drilled_parameters(), app]
         return RememberedDrill(self.hosts("marathon"), claim, configuration, again or self.repeats_drills)
 
@@ -119,7 +121,8 @@ class ChapterWithApps(Chapter):
         *,
         also: Sequence[ActiveCheck] = (),
     ) -> CheckResult:
-        """Check a claim whose `probe` needs the temporary app, which only an apply creates, if that drill is due.
+        """Record and return the check of a claim whose `probe` starts the temporary app in Marathon. Only an apply runs
+        `probe`, and only if that drill is due.
 
         `also` is what `probe` writes besides the app. If the claim does not hold, the app is removed before CheckFailed
         is raised.
@@ -144,7 +147,7 @@ class ChapterWithApps(Chapter):
             raise
 
     def _remove_temporary(self) -> None:
-        """Remove the temporary app. A failure is only a note: it must not hide the error that ends the chapter."""
+        """Delete the temporary app from Marathon. A failure only warns, so that it hides no earlier error."""
         temporary, self._temporary = self._temporary, None
         if temporary is not None:
             try:
@@ -154,6 +157,7 @@ class ChapterWithApps(Chapter):
                 emit_note(Note.warning(text))
 
     def _remove_leftover(self, listing: AppListing) -> tuple[StepResult, ...]:
+        """Plan or apply the deletion of a temporary app that an earlier run left. Return the step's results."""
         if self.TEMPORARY is None or self._chapter_run.scope.hosts:
             return ()
         try:

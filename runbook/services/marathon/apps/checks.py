@@ -29,7 +29,7 @@ EXCERPT = 300
 
 
 def answers(site: Site, name: str, text: str) -> CheckOutcome:
-    """4.3: all instances of an app run, and each answers an HTTP request with `text` (`curl 10.142.233.156:9007`).
+    """Check that all instances of an app run, and answer an HTTP request with `text` (4.3).
 
     If instances are missing, the outcome explains why. Raises ServiceError if Marathon does not answer.
     """
@@ -38,7 +38,7 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
             return CheckOutcome(False, f"there is no app {app_id(name)}", hint="deploy it", evaluated=False)
         app, names = MarathonApp.of(listed), host_names(site)
         addresses = {host.name: host.address for host in site.hosts}
-        replies = [_reply(task, text, names, addresses) for task in app.instance_tasks]
+        replies = [_request_task(task, text, names, addresses) for task in app.instance_tasks]
         missing = len(replies) < app.instances
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
     wrong = [place for place, reply in replies if not reply.matches]
@@ -70,8 +70,10 @@ class _Reply(NamedTuple):
     excerpt: str
 
 
-def _reply(task: MarathonTask, text: str, names: Mapping[str, str], addresses: Mapping[str, str]) -> tuple[str, _Reply]:
-    """Return the `host:port` of a task, and its answer over HTTP.
+def _request_task(
+    task: MarathonTask, text: str, names: Mapping[str, str], addresses: Mapping[str, str]
+) -> tuple[str, _Reply]:
+    """Send an HTTP GET to a task's first port. Return its `host:port`, and the reply.
 
     The excerpt begins with `text` if the beginning of the answer does not contain it.
     `names` maps the addresses of hosts to their names. A host of the site is asked at its entry in `addresses`: the

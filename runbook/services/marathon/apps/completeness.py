@@ -72,7 +72,7 @@ def awaits_health_check(app: AnyApp) -> bool:
 
 
 def with_known_health(apps: Apps, read: Callable[[], Apps]) -> Apps:
-    """Return `apps`. If one awaits a health check, return what `read` lists once its interval is over, or earlier.
+    """Return `apps`; if one awaits a health check, poll `read` for about one interval and return its last result.
 
     Raises the errors of `read`.
     """

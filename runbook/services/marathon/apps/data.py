@@ -85,18 +85,18 @@ class AppTransition:
     @property
     def gate(self) -> str | None:
         """The gate that the data requires; None if the app has none, or if the change does not concern it."""
-        if self.leaves_data or (self.shares_data and self._added > 0):
+        if self.leaves_data or (self.shares_data and self._added_instances > 0):
             return MOVE_DATA
         if any(self.adds_writer(item.own) for item in self.shared):
             return MOVE_DATA
         concerned = self.ending or self.desired is None
-        has_data = self._before or self._new.volumes or self._old.volumes or self._has_unknown_data
+        has_data = self._volumes_before or self._new.volumes or self._old.volumes or self._has_unknown_data
         return RESTART_STATEFUL if concerned and has_data else None
 
     @property
     def starts(self) -> bool:
         """Whether the change starts tasks."""
-        return self._new.instances > 0 and (self.restarts or self._added > 0)
+        return self._new.instances > 0 and (self.restarts or self._added_instances > 0)
 
     @property
     def ending(self) -> int:
@@ -109,11 +109,11 @@ class AppTransition:
     @property
     def cost(self) -> str:
         """What happens to the tasks, such as `restarts 2 tasks, ends 1 task`."""
-        restarting = min(self._present, self._new.instances) if self.restarts else 0
+        restarting = min(self._live_task_count, self._new.instances) if self.restarts else 0
         counts = {
             "restarts": restarting,
-            "ends": self._present - self._new.instances,
-            "starts": self._new.instances - self._present,
+            "ends": self._live_task_count - self._new.instances,
+            "starts": self._new.instances - self._live_task_count,
         }
         parts = [f"{verb} {plural(count, 'task')}" for verb, count in counts.items() if count > 0]
         return ", ".join(parts) or "affects no task"
@@ -123,12 +123,12 @@ class AppTransition:
         """Whether a task may run without the current data, now or when the app is next scaled up."""
         if self.desired is None:
             return False
-        loses_volume = bool(self._before.difference(self._new.volumes))
+        loses_volume = bool(self._volumes_before.difference(self._new.volumes))
         if self.relocates or loses_volume:
             return True
         if self.ending and self._has_unknown_data:
             return True
-        has_anonymous_volume = any(volume.storage is Storage.ANONYMOUS for volume in self._before)
+        has_anonymous_volume = any(volume.storage is Storage.ANONYMOUS for volume in self._volumes_before)
         if has_anonymous_volume and self.starts and self.ending:  # a new container gets an empty one
             return True
         return self._may_leave_host
@@ -140,9 +140,9 @@ class AppTransition:
         if target and self._hosts == {target}:
             return False
         is_retied = target != self._old.tied_to
-        if any(volume.is_per_host for volume in self._before):
+        if any(volume.is_per_host for volume in self._volumes_before):
             return self.starts or is_retied
-        has_persistent_volume = any(volume.storage is Storage.PERSISTENT for volume in self._before)
+        has_persistent_volume = any(volume.storage is Storage.PERSISTENT for volume in self._volumes_before)
         return has_persistent_volume and is_retied and bool(target)
 
     @property
@@ -154,7 +154,7 @@ class AppTransition:
         common = [volume for volume in self._new.volumes if not volume.is_per_task]
         if self._new.instances > 1 and any(not (apart and volume.is_per_host) for volume in common):
             return True
-        in_use = {(volume.storage, volume.name) for volume in self._before}
+        in_use = {(volume.storage, volume.name) for volume in self._volumes_before}
         return self._mixes_versions and any((volume.storage, volume.name) in in_use for volume in common)
 
     @property
@@ -172,7 +172,7 @@ class AppTransition:
         """Return whether more tasks than now write to a volume of the desired app, or may do so on other hosts."""
         if self.only is not None:
             return False
-        if self._new.instances > self._present or volume not in self._before:
+        if self._new.instances > self._live_task_count or volume not in self._volumes_before:
             return True
         return any(set(app.constraints) != set(self._new.constraints) for app in self._in_force)
 
@@ -180,14 +180,16 @@ class AppTransition:
         """Return the data, its hosts, and what happens to it. `names` maps the addresses of hosts to their names."""
         hosts = ", ".join(sorted(names.get(host, host) for host in self._hosts)) or "a host that is not known"
         data = self._data
-        parts = [f"keeps data in {data} on {hosts}" if data else f"will keep data in {self._destination(names)}"]
+        parts = [
+            f"keeps data in {data} on {hosts}" if data else f"will keep data in {self._describe_destination(names)}"
+        ]
         if self._has_unknown_data:
             parts.append("it has tasks of a definition that Marathon no longer has, which may keep data elsewhere")
         if self.ending:
             count = plural(len(self._tasks), "task")
             parts.append(f"ending: {count if self.ending == len(self._tasks) else f'{self.ending} of its {count}'}")
         if self.leaves_data:
-            parts.append(f"afterwards it uses {self._destination(names)}, and the data is not copied")
+            parts.append(f"afterwards it uses {self._describe_destination(names)}, and the data is not copied")
         if self.shares_data:
             parts.append("two of its tasks may write to the same data at once")
         return f"{self.current['id']} {'; '.join([*parts, *self._other_writers])}"
@@ -196,14 +198,20 @@ class AppTransition:
         """Yield task, host, data, and the place of the data afterwards for each task; one row if there is no task."""
         places = [(task.id, task.host) for task in self._tasks] or [("", self._old.tied_to)]
         for task, host in sorted(places):
-            yield task, names.get(host, host), self._data, "; ".join([self._destination(names), *self._other_writers])
+            yield (
+                task,
+                names.get(host, host),
+                self._data,
+                "; ".join([self._describe_destination(names), *self._other_writers]),
+            )
 
     @property
     def _other_writers(self) -> list[str]:
-        """The words do not show whether a writer runs, so that a reviewed plan holds after it has started one."""
+        """A phrase for each other writer. It omits whether that runs, so that a reviewed plan stays valid."""
         return list(dict.fromkeys(f"{item.writer} can also write to {item.place}" for item in self.shared))
 
-    def _destination(self, names: Mapping[str, str]) -> str:
+    def _describe_destination(self, names: Mapping[str, str]) -> str:
+        """Return the volumes that the app uses after the change, and their host, in words."""
         if self.desired is None or not self._new.volumes:
             return "no volume"
         target = self._new.tied_to
@@ -213,7 +221,7 @@ class AppTransition:
         return data
 
     @property
-    def _before(self) -> frozenset[DataVolume]:
+    def _volumes_before(self) -> frozenset[DataVolume]:
         return frozenset(volume for app in self._in_force for volume in app.volumes)
 
     @property
@@ -236,7 +244,7 @@ class AppTransition:
         return [task for task in self._old.tasks if self.only is None or task.id in self.only]
 
     @property
-    def _present(self) -> int:
+    def _live_task_count(self) -> int:
         return sum(task.may_run for task in self._tasks)
 
     @cached_property
@@ -254,7 +262,7 @@ class AppTransition:
         return set(replace(self._old, tasks=tuple(self._tasks)).hosts)
 
     @property
-    def _added(self) -> int:
+    def _added_instances(self) -> int:
         return self._new.instances - self._old.instances
 
 

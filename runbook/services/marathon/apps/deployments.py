@@ -5,7 +5,7 @@ result (`runbook.steps.api`). In apply mode a step waits until the deployment ha
 app has its desired state only when all its instances run, and another run may have started a deployment.
 
 A change that concerns data outside the sandbox gets a gate that names the data (`app_data`). In the chapters, any other
-change that ends tasks gets the gate `change-app`, unless the app is one of the document's demonstrations.
+change that ends tasks gets the gate `change-app`, unless the app is one of the 2016 guide's demonstrations.
 
 Marathon never lets a deployment fail, but keeps trying until the deployment is cancelled. `follow` therefore has a
 deadline, after which it explains what prevents the deployment from ending.
@@ -114,7 +114,7 @@ class AppStep(ApiStep[Marathon, State]):
 
     @abstractmethod
     def request(self, client: Marathon) -> AppChange:
-        """Request the change."""
+        """Send the change to Marathon, and return the deployment that it started."""
 
     def transition(self, current: App) -> AppTransition:
         """Return what the change does to the app `current`. By default, it replaces all tasks."""
@@ -141,7 +141,7 @@ class AppStep(ApiStep[Marathon, State]):
         return replace(change, gate=CHANGE, consequence=consequence, evidence=named_tasks(current["tasks"], self.site))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
-        """Refuse the change if it concerns data or tasks other than those that its gate names."""
+        """Return a failing precondition if the change now concerns other data or tasks than its gate named."""
         current = client.find(self.name)
         if current is None:
             return ()
@@ -166,7 +166,7 @@ class AppStep(ApiStep[Marathon, State]):
     def prepare(self, client: Marathon) -> None:
         """Wait up to `ELECTION` seconds for a leader. Raises ServiceError if there is none by then."""
 
-        def elect() -> ServiceError | None:
+        def probe_leader() -> ServiceError | None:
             try:
                 client.leader()
             except ELECTING as error:
@@ -174,11 +174,11 @@ class AppStep(ApiStep[Marathon, State]):
             return None
 
         error = poll(
-            elect,
+            probe_leader,
             until=lambda error: error is None,
             seconds=ELECTION,
             interval=INTERVAL,
-            waiting=lambda error: self._report("waiting for a leader", 0, 0),
+            waiting=lambda error: self._report_progress("waiting for a leader", 0, 0),
         )
         if error is not None:
             raise error
@@ -198,7 +198,7 @@ class AppStep(ApiStep[Marathon, State]):
         def report(progress: Progress) -> None:
             total = progress.instances or 0
             ready = progress.running if progress.healthy is None else progress.healthy
-            self._report(str(progress), min(ready, total), total)
+            self._report_progress(str(progress), min(ready, total), total)
 
         applied = applied or AppChange.unchanged(client.app(self.name))
         try:
@@ -209,7 +209,7 @@ class AppStep(ApiStep[Marathon, State]):
                 hint = "; ".join(filter(None, [hint, previous_version(client, applied)]))
             raise ApplyFailed(mask(error.message), mask(hint)) from error
 
-    def _report(self, text: str, done: int, total: int) -> None:
+    def _report_progress(self, text: str, done: int, total: int) -> None:
         emit_progress(f"{self.label}: {text}", host=self.service, done=done, total=total)
 
 
@@ -241,29 +241,30 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         While Marathon does not answer, raises AppInvalid if the version in the parameters would refuse the definition.
         """
         try:
-            return self._read(client)
+            return self._compare_and_warn(client)
         except SILENT:
             self._require_valid(None, {"version": self.site.marathon.version}, list)
             raise
 
-    def _read(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
+    def _compare_and_warn(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
+        """Return the current app and its differences. Emit warnings of exposed secrets and ignored fields."""
         names = names_of_secrets(self.app)
         exposed = [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]
         if self.name == app_id(self.site.mysql.app) and not self.site.improvements.mysql_password_files:
             exposed = [name for name in exposed if name not in PASSWORDS]  # the parameters have decided so
         if exposed:
-            self._note(
+            self._emit_warning(
                 f"env {', '.join(exposed)} contains a secret that is readable in Marathon's API and web UI, in "
                 "ZooKeeper and by `docker inspect`: mount the secret as a file instead, as chapter 6 does"
             )
         if ignored := client.dropped_fields(self.app):
-            self._note(
+            self._emit_warning(
                 f"this version of Marathon ignores {', '.join(ignored)}, which is not compared: correct the place or "
                 "the name of the field, or remove it"
             )
         current, differences = client.compare(self.app, keep_instances=self.keep_instances)
         if withheld := client.withheld_dependencies(self.app, current):
-            self._note(
+            self._emit_warning(
                 f"the dependency on {', '.join(withheld)} is not sent: this version of Marathon refuses one outside "
                 "the app's group"
             )
@@ -271,14 +272,15 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
             current = with_deployments(client, current)
         return current, differences
 
-    def _note(self, text: str) -> None:
+    def _emit_warning(self, text: str) -> None:
         emit_note(Note.warning(f"{self.label}: {text}"))
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
+        """Return the change that creates or updates the app, with its gates; None if nothing differs."""
         current, differences = state
         if current is None:
-            return self._creating(self._with_writers(AppTransition.creating(self.app)))
-        change = _change_of(differences)
+            return self._plan_creation(self._with_writers(AppTransition.creating(self.app)))
+        change = _summarize_differences(differences)
         if change is None:
             return None
         change = self.guarded(change, current, only_scales=only_scales(differences))
@@ -303,14 +305,14 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         return AppTransition.between(current, desired)
 
     def foreseen(self) -> Change:
-        return self._creating(AppTransition.creating(self.app))
+        return self._plan_creation(AppTransition.creating(self.app))
 
-    def _creating(self, transition: AppTransition) -> Change:
+    def _plan_creation(self, transition: AppTransition) -> Change:
         diff = "".join(f"+{name}: {value}\n" for name, value in field_values(masked_app(self.app)).items())
         return guarded(Change("create", diff), self.site, transition)
 
     def unfinished(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
-        return _awaited(state[0])
+        return _plan_wait(state[0])
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
         current, differences = state
@@ -325,6 +327,8 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
             self._require_valid(current, client.info(), client.apps)
 
     def _require_valid(self, current: App | None, info: Mapping[str, Any], listed: Callable[[], list[App]]) -> None:
+        """Raise AppInvalid if Marathon would refuse the definition, or could not address the app's id."""
+
         def others() -> list[App]:
             """Return the apps as they will be: the declared ones, and those that only Marathon has."""
             declared = [app_of(self.site, name) for name in self.site.apps]
@@ -334,7 +338,7 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         require_valid(self.app, current, info, others)
 
     def request(self, client: Marathon) -> AppChange:
-        """Request the change. Two kinds need a deployment before it, which is awaited here.
+        """Create or update the app in Marathon. In two cases, first scale or restart it, and wait for that.
 
         A request that changes the definition and scales to 0 leaves the tasks running for up to 5 minutes in 1.1.1.
         One that only scales leaves outdated tasks as they are.
@@ -346,12 +350,12 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
                 update_of(self.app, differences)  # raises before any task ends
                 self.verify(client, None, record_start(client.scale(self.name, 0, force=self._may_force(client))))
             elif TASKS in fields and self.app["instances"] < current["instances"]:
-                self._shrink(client)
+                self._scale_down(client)
             elif TASKS in fields:
                 self.verify(client, None, record_start(client.restart(self.name, force=self._may_force(client))))
         return client.put(self.app, force=self._may_force(client), keep_instances=self.keep_instances)
 
-    def _shrink(self, client: Marathon) -> None:
+    def _scale_down(self, client: Marathon) -> None:
         """Scale down, and wait for that alone: `follow` would also wait for the outdated tasks that remain."""
 
         def has_shrunk() -> bool:
@@ -391,7 +395,7 @@ class ScaledApp(NamedAppStep[App | None]):
         instances = None if state is None else state["instances"]
         if instances == self.instances:
             return None
-        change = _change_of([AppDifference("instances", instances, self.instances)])
+        change = _summarize_differences([AppDifference("instances", instances, self.instances)])
         return self.guarded(change, state) if change and state else change
 
     def transition(self, current: App) -> AppTransition:
@@ -401,7 +405,7 @@ class ScaledApp(NamedAppStep[App | None]):
         return self.plan(None)
 
     def unfinished(self, state: App | None) -> Change | None:
-        return _awaited(state)
+        return _plan_wait(state)
 
     def request(self, client: Marathon) -> AppChange:
         return client.scale(self.name, self.instances, force=self.force)
@@ -415,6 +419,7 @@ class AbsentApp(NamedAppStep[App | None]):
         return client.find(self.name)
 
     def plan(self, state: App | None) -> Change | None:
+        """Return the deletion with its gate and the tasks that it ends; None if the app does not exist."""
         if state is None:
             return None
         tasks = named_tasks(state["tasks"], self.site)
@@ -437,8 +442,11 @@ class AbsentApp(NamedAppStep[App | None]):
             super().verify(client, change, applied)
 
 
-def _awaited(app: App | None) -> Change | None:
-    """Return the wait for a deployment. During one, Marathon lists the new definition even if no task can run it."""
+def _plan_wait(app: App | None) -> Change | None:
+    """Return a change that only waits for the app's deployment; None if there is none.
+
+    During one, Marathon lists the new definition even if no task can run it.
+    """
     if app is None or not app["deployments"]:
         return None
     return Change(f"wait for its deployment: {task_counts(app)}")
@@ -453,7 +461,7 @@ def _changes_definition(differences: Sequence[AppDifference]) -> bool:
     return any(difference.field not in ("instances", TASKS) for difference in differences)
 
 
-def _change_of(differences: Sequence[AppDifference]) -> Change | None:
+def _summarize_differences(differences: Sequence[AppDifference]) -> Change | None:
     if not differences:
         return None
     summary = str(differences[0])
@@ -492,6 +500,7 @@ class Progress:
     problem: str = ""
 
     def __str__(self) -> str:
+        """Return the deployment's step and the counts of tasks in one line."""
         place = f"step {self.step}/{self.steps} {self.action}" if self.steps else "no deployment"
         place = "done" if self.done else place
         if self.instances is None:
@@ -525,10 +534,11 @@ def follow(
     progress = Progress()
     error: ServiceError | None = None
 
-    def look() -> Progress:
+    def read_progress() -> Progress:
+        """Update and return `progress`, and report it if it moved. Store Marathon's error in `error`."""
         nonlocal progress, error
         try:
-            current, error = _progress_of(marathon, change), None
+            current, error = _fetch_progress(marathon, change), None
         except ServiceError as met:
             error = met
             return progress
@@ -538,7 +548,7 @@ def follow(
             report(progress)
         return progress
 
-    poll(look, until=lambda progress: progress.done or progress.problem, seconds=deadline, interval=interval)
+    poll(read_progress, until=lambda progress: progress.done or progress.problem, seconds=deadline, interval=interval)
     if progress.done:
         return progress
     findings = explain_app(marathon, change.app_id, slaves, since=change.version)
@@ -576,7 +586,8 @@ def previous_version(marathon: Marathon, change: AppChange) -> str:
     return f"to return to the previous version, {previous.get('version')}, {how}, and restore its old parameters"
 
 
-def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
+def _fetch_progress(marathon: Marathon, change: AppChange) -> Progress:
+    """Ask Marathon, and return how far the deployment of `change` is, and whether it has ended."""
     deployment = next((item for item in marathon.deployments() if item["id"] == change.deployment), None)
     app = marathon.find(change.app_id)
     progress = Progress()

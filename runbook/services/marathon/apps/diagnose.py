@@ -31,44 +31,44 @@ LONG_DELAY = 60
 """Seconds from which a hint tells how to end a launch delay."""
 
 
-def _of_tasks(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:
+def _define_cause(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=kind)
 
 
-UNHEALTHY = _of_tasks(
+UNHEALTHY = _define_cause(
     "unhealthy",
     "a task is unhealthy",
     "compare the health check of {app} with the task's output; if it starts slowly, raise gracePeriodSeconds",
     "'Health Checks' of Marathon's documentation",
 )
-HEALTH_UNKNOWN = _of_tasks(
+HEALTH_UNKNOWN = _define_cause(
     "health-unknown",
     "the health of a task is unknown",
     "Marathon ignores failures during gracePeriodSeconds: check the path and port of the health check of {app}, that "
     "Marathon's hosts reach that port, and that the task listens on all addresses",
     "'Health Checks' of Marathon's documentation",
 )
-NOT_READY = _of_tasks(
+NOT_READY = _define_cause(
     "not-ready",
     "a task is not ready",
     "request the path of the readiness check of {app} at the task's port, and read the task's output",
     "recorded from Marathon 1.1.1",
 )
-STAGING = _of_tasks(
+STAGING = _define_cause(
     "staging",
     "a task is still starting",
     "check whether {host} is still pulling its image; load it in advance (chapter 5)",
     "d2iq-archive/marathon#698",
     Kind.SYMPTOM,
 )
-QUEUED = _of_tasks(
+QUEUED = _define_cause(
     "queued",
     "tasks wait to be launched",
     "check which slave has room for one",
     "'/v2/queue' of Marathon's API",
     Kind.SYMPTOM,
 )
-OUTDATED = _of_tasks(
+OUTDATED = _define_cause(
     "outdated",
     "tasks run an earlier definition",
     "{action}",
@@ -110,28 +110,28 @@ def explain_app(
     except ServiceError as error:
         unknown = Finding("", "Mesos does not answer", error.message, error.hint or "")
         findings = [*explain(app, queue, since=since), *of_deployments, unknown]
-    return _outside_a_site(app_id(name), findings)
+    return _drop_board_commands(app_id(name), findings)
 
 
-def _outside_a_site(app: str, findings: Iterable[Finding]) -> Findings:
+def _drop_board_commands(app: str, findings: Iterable[Finding]) -> Findings:
     """Return the findings without the commands that need a parameter file."""
     return Findings(app, tuple(replace(item, command="") if item.command == BOARD else item for item in findings))
 
 
 def explain_actions(app: MarathonApp, deployment: Mapping[str, Any], url: str) -> Iterator[Finding]:
-    """Explain why the current actions of a deployment on an app do not end, if its tasks do not show the cause."""
+    """Yield findings for a deployment that waits for a readiness check, or hangs after replacing all tasks."""
     hosts = {task.id: task.host for task in app.instance_tasks}
     for action in (action for action in deployment["currentActions"] if action.get("app") == app.id):
         unready = [result for result in action.get("readinessCheckResults") or () if not result["ready"]]
         for result in unready:
             evidence = f"{result['taskId']}: {result['name']} fails"
             yield NOT_READY.finding(hosts.get(result["taskId"], ""), evidence, app=app.id)
-        if action["action"] == "RestartApplication" and not unready and _are_replaced(app, deployment["version"]):
+        if action["action"] == "RestartApplication" and not unready and _are_tasks_replaced(app, deployment["version"]):
             evidence = f"{deployment['id']}: 1.1.1 can lose count when its leader changes"
             yield STUCK.finding("", evidence, url=f"{url}/v2/deployments/{deployment['id']}?force=true")
 
 
-def _are_replaced(app: MarathonApp, since: str) -> bool:
+def _are_tasks_replaced(app: MarathonApp, since: str) -> bool:
     good = "healthy" if app.health_checks else "running"
     new = [task for task in app.instance_tasks if task.state == good and not task.is_before(since)]
     return len(new) == len(app.instance_tasks) == app.instances
@@ -140,7 +140,7 @@ def _are_replaced(app: MarathonApp, since: str) -> bool:
 def explain(
     app: AnyApp, queue: Iterable[Mapping[str, Any]], slaves: Slaves | None = None, *, since: str | None = None
 ) -> Findings:
-    """Explain why an app does not run as it should.
+    """Return the findings on why an app does not run as it should, from the given answers alone.
 
     `app` is the answer of `Marathon.app`, `queue` that of `Marathon.queue`, and `slaves` that of `slaves_of`. Without
     `slaves`, free resources are not examined. Failures before `since`, a time in ISO 8601 such as the version of an
@@ -154,8 +154,8 @@ def explain(
     if count and slaves is not None and not delay:
         findings += explain_waiting(app.id, as_capacity(slaves).place(app), count)
     elif count and not findings:
-        findings.append(_with_delay(explain_queued(count, delay), app, delay))
-    return _outside_a_site(app.id, [*findings, *explain_tasks(app)])
+        findings.append(_add_delay_hint(explain_queued(count, delay), app, delay))
+    return _drop_board_commands(app.id, [*findings, *explain_tasks(app)])
 
 
 def queued(app: MarathonApp, queue: Iterable[Mapping[str, Any]]) -> tuple[int, float]:
@@ -182,16 +182,16 @@ def failure_since(app: MarathonApp, time: float) -> Mapping[str, Any] | None:
 def explain_last_failure(
     app: MarathonApp, delay: float, stderr: Sequence[str] = (), logs: Sequence[str] = (), host: str = ""
 ) -> Finding:
-    """Explain the last failure of an app that has one. `host` is the name of its host, if that is known."""
+    """Return the finding for an app's last task failure, which must exist. `host`: its host's name, if known."""
     failure = app.raw["lastTaskFailure"]
     note = f"; next attempt in {delay} s" if delay else ""
     values = {"app": app.id, "image": app.image or "IMAGE", "mem": f"{app.resources.mem:g}"}
     finding = explain_failure(failure, stderr, logs, note, host=host or failure["host"], **values)
-    return _with_delay(finding, app, delay)
+    return _add_delay_hint(finding, app, delay)
 
 
-def _with_delay(finding: Finding, app: MarathonApp, delay: float) -> Finding:
-    """Add to a hint how to end a long launch delay, which outlasts its cause."""
+def _add_delay_hint(finding: Finding, app: MarathonApp, delay: float) -> Finding:
+    """Return the finding; after a long launch delay, which outlasts its cause, with a hint on how to end it."""
     if delay < LONG_DELAY:
         return finding
     way = f"restart the app, or send Marathon DELETE /v2/queue{app.id}/delay"
@@ -199,7 +199,7 @@ def _with_delay(finding: Finding, app: MarathonApp, delay: float) -> Finding:
 
 
 def explain_tasks(app: MarathonApp) -> Iterator[Finding]:
-    """Explain the tasks of an app that exist, but are not what its definition asks for."""
+    """Yield a finding for each unhealthy, unchecked, staging or lost task, and one for outdated tasks."""
     yield from (finding for task in app.tasks if (finding := _explain_task(app, task)))
     if not app.deployments and app.outdated:
         evidence = f"{plural(len(app.outdated), 'task')}, and no deployment replaces them"
@@ -208,13 +208,14 @@ def explain_tasks(app: MarathonApp) -> Iterator[Finding]:
 
 
 def _explain_task(app: MarathonApp, task: MarathonTask) -> Finding | None:
+    """Return the finding for a task that is unhealthy, unchecked, staging or lost; otherwise None."""
     match task.state:
         case "unhealthy":
             return UNHEALTHY.finding(
-                task.host, f"{'; '.join(task.health_failures)} ({_checked(app, task)})", app=app.id
+                task.host, f"{'; '.join(task.health_failures)} ({_describe_health_checks(app, task)})", app=app.id
             )
         case "running" if app.health_checks:
-            evidence = f"no result of a health check yet ({_checked(app, task)})"
+            evidence = f"no result of a health check yet ({_describe_health_checks(app, task)})"
             return HEALTH_UNKNOWN.finding(task.host, evidence, app=app.id)
         case "staging":
             return STAGING.finding(task.host, f"{task.id}, since {task.staged_at}" if task.staged_at else task.id)
@@ -223,7 +224,7 @@ def _explain_task(app: MarathonApp, task: MarathonTask) -> Finding | None:
     return None
 
 
-def _checked(app: MarathonApp, task: MarathonTask) -> str:
+def _describe_health_checks(app: MarathonApp, task: MarathonTask) -> str:
     """Describe the health checks of a task, such as `HTTP /health of web.1`."""
     checks = (f"{check.get('protocol', 'HTTP')} {check.get('path', '')}" for check in app.raw.get("healthChecks") or ())
     return f"{', '.join(map(str.strip, checks))} of {task.id}"
@@ -248,6 +249,7 @@ def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], Sla
 
 
 def _explain_deployment(deployment: Mapping[str, Any], marathon: Marathon) -> Finding:
+    """Return a finding with the current step of a running deployment, and how to roll it back."""
     actions = ", ".join(
         f"{action['action']} of {action.get('app') or action.get('pod') or '?'}"
         for action in deployment["currentActions"]

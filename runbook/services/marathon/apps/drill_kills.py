@@ -1,4 +1,4 @@
-"""The tasks that drills or a restart of Docker have ended. Mesos calls them failed, so their host keeps a note."""
+"""Recognize tasks that a drill or a restart of Docker ended, by state files on their host. Mesos calls them failed."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ DELAY = 120
 
 
 def note_kill(task: str) -> str:
-    """Return the sh line that notes the kill that follows it. A full disk does not stop the drill."""
+    """Return the sh line that appends a task's id and the time to `KILLS`. A full disk does not stop the drill."""
     directory = quote(state_path("drills"))
     return f'mkdir -p -m 700 {directory} && echo "$(date +%s)" {quote(task)} >> {quote(KILLS)} || true\n'
 
 
 def was_ended_by_restart(host: HostFacts, task: TaskRecord) -> bool:
-    """Return whether a task has ended just after the runbook's last restart of Docker. False without a note."""
-    note = host[FileText(RESTARTED)]
-    return isinstance(note, Found) and 0 <= (task.ended or 0.0) - note.value.modified <= DELAY
+    """Return whether a task ended just after the runbook's last restart of Docker; False without a state file."""
+    state_file = host[FileText(RESTARTED)]
+    return isinstance(state_file, Found) and 0 <= (task.ended or 0.0) - state_file.value.modified <= DELAY
 
 
 def was_killed_by_drill(host: HostFacts, task: TaskRecord) -> bool:
-    """Return whether the host has noted a kill at the end of a task. False if the note cannot be read."""
-    note = host[FileText(KILLS)]
-    if not isinstance(note, Found):
+    """Return whether the host's state file lists a kill near the end of a task; False if it cannot be read."""
+    state_file = host[FileText(KILLS)]
+    if not isinstance(state_file, Found):
         return False
-    times = re.findall(rf"(?m)^(\d+) {re.escape(task.id)}$", note.value.text)
+    times = re.findall(rf"(?m)^(\d+) {re.escape(task.id)}$", state_file.value.text)
     return any(abs((task.ended or 0.0) - int(time)) <= DELAY for time in times)

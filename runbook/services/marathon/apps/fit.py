@@ -1,4 +1,4 @@
-"""The slaves of a site as an account of `capacity`, and the table of where a task fits."""
+"""Read the slaves of a site as a `ClusterCapacity`, and tabulate where a task fits."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def registered_hostname(site: Site, host: str) -> str:
 
 
 def as_capacity(slaves: Slaves) -> ClusterCapacity:
-    """Return the account of the slaves, also from the rows of a `slaves_table`."""
+    """Return the slaves as a `ClusterCapacity`, converting the rows of a `slaves_table`."""
     if isinstance(slaves, ClusterCapacity):
         return slaves
     entries = []

@@ -1,4 +1,4 @@
-"""The images of a site as steps, which do not give an app with data another program unasked.
+"""Steps for a site's images, with a gate before the image of an app with data is replaced.
 
 A deployed app names a tag. If another image gets that tag, the app's next task runs it on the data, without a
 deployment that could be refused.
@@ -32,7 +32,7 @@ def image_step(site: Site, key: str) -> Image:
 
 
 def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Change:
-    """Return a change that gives `tags` to other images; with a gate if apps with data run them, or if that is unknown.
+    """Return `change`, which moves `tags` to other images, with a gate if apps with data run them or may do so.
 
     Raises StepFailed if MySQL's tag is among them, and does not name its version.
     """
@@ -50,14 +50,14 @@ def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Chan
         return change.with_gate(
             RESTART_STATEFUL, f"{replacement}; Marathon could not list the apps with data that run it"
         )
-    users = [app for app in definitions if host_data(app) and not _images(app).isdisjoint(tags)]
+    users = [app for app in definitions if host_data(app) and not _list_image_tags(app).isdisjoint(tags)]
     if not users:
         return change
     effects = sorted(f"the next task of {app['id']} runs it on {', '.join(host_data(app))}" for app in users)
     return change.with_gate(RESTART_STATEFUL, "; ".join([replacement, *effects]))
 
 
-def _images(definition: App) -> set[str]:
+def _list_image_tags(definition: App) -> set[str]:
     """Return the tags that an app or a pod runs."""
     of_pod = [(container.get("image") or {}).get("id", "") for container in definition.get("containers") or ()]
     names = map(familiar, [image_of(definition), *of_pod])

@@ -63,6 +63,7 @@ class OwnApp(DeployedApp):
         return [app_id(name) for name in (*self.site.app_needs(key), *self.site.undeclared_dependencies(key))]
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
+        """Return the change with its cost in the summary, or None. Count its new tasks as used in `room`."""
         change, (current, differences) = super().plan(state), state
         if change is None:
             return None
@@ -76,7 +77,7 @@ class OwnApp(DeployedApp):
         return replace(change, summary="; ".join(parts))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
-        """Also raise StepFailed for a dependency that no chapter rolls out and that Marathon lacks."""
+        """Raise if the update is impossible, the id clashes, or a dependency that no chapter deploys is missing."""
         super().validate(state)
         if self.listing is not None and state[0] is None:
             require_free_id(self.name, self.listing.by_id())
@@ -102,8 +103,10 @@ def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
         hint = "roll out the chapter of that app first, add it to the parameters, or remove the dependency"
         return CheckOutcome(False, f"Marathon has no app or group {name}", hint=hint, final=True)
     if waiting := [member for member in apps if not is_rolled_out(member)]:
-        return CheckOutcome(False, _counts(waiting), hint=f"find out why {name} does not run, and run it again")
-    return CheckOutcome(True, _counts(apps))
+        return CheckOutcome(
+            False, _describe_counts(waiting), hint=f"find out why {name} does not run, and run it again"
+        )
+    return CheckOutcome(True, _describe_counts(apps))
 
 
 class AppRollout:
@@ -121,26 +124,31 @@ class AppRollout:
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
 
     def execute(self, name: str) -> ApplyResult:
-        """Record one result for each app, and return them under `name`. Verify mode also checks that the apps run.
+        """Plan, apply or verify each app, and return the recorded results under `name`.
 
+        Verify mode also checks that the apps run.
         An app that fails, or whose gate is refused, stops those that depend on it; the others continue. Afterwards
         ApplyFailed is raised, or GateRefused if only gates were refused. In apply mode, ServiceError is raised at once
         if Marathon does not answer.
         """
-        result = ApplyResult(name, self._mode, tuple(map(self._result_of, self._steps)))
+        result = ApplyResult(name, self._mode, tuple(map(self._run_or_skip, self._steps)))
         if self._mode is Mode.VERIFY and result.having(Status.OK, Status.WOULD_CHANGE):
             self._check_instances()
         if self._errors:
-            raise self._failure(result)
+            raise self._combine_errors(result)
         return result
 
-    def _result_of(self, step: OwnApp) -> StepResult:
+    def _run_or_skip(self, step: OwnApp) -> StepResult:
+        """Run an app's step, or skip it if a dependency has stopped, and return the recorded result.
+
+        A failed app is added to `_errors`, and a failed or skipped one to `_stopped`.
+        """
         if stopped := sorted(self._stopped.intersection(step.dependencies)):
             self._stopped.add(step.name)
             reason = f"it depends on {', '.join(stopped)}, whose change was not made or failed"
             return StepResult(step.service, step.label, Status.SKIPPED, reason).record()
         try:
-            (result,) = self._run(step)
+            (result,) = self._run_step(step)
         except _OF_ONE_APP as error:
             if isinstance(error, api.SILENT):
                 raise
@@ -151,7 +159,8 @@ class AppRollout:
             return StepResult(step.service, step.label, Status.FAILED, str(error))  # `api.run` has recorded it
         return result
 
-    def _run(self, step: OwnApp) -> ApplyResult:
+    def _run_step(self, step: OwnApp) -> ApplyResult:
+        """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""
         if self._mode is Mode.APPLY and self._needs_work(step):
             return step.run(self._mode, self._approval)
         step = replace(step, writers=self._writers)
@@ -159,6 +168,7 @@ class AppRollout:
         return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._approval)
 
     def _needs_work(self, step: OwnApp) -> bool:
+        """Return whether the app is missing, differs, is not rolled out, or cannot be read."""
         if Scope.of_environment().hosts:
             return False  # the step is skipped
         try:
@@ -168,31 +178,31 @@ class AppRollout:
         return current is None or bool(differences) or not is_rolled_out(current)
 
     def _check_instances(self) -> None:
-        """Check the apps that exist: a missing one is drift already. Only a repeated attempt makes a request."""
-        listings = [self._own(self._listing)]
+        """Record the check that the existing own apps run all their instances. A missing app is drift already."""
+        listings = [self._select_own_apps(self._listing)]
 
         def read() -> list[App]:
             with AppListing.of(self._site) as listing:
-                return self._own(listing)
+                return self._select_own_apps(listing)
 
         def probe() -> CheckOutcome:
-            return self._instances_run(with_known_health(listings.pop(), read) if listings else read())
+            return self._judge_instances(with_known_health(listings.pop(), read) if listings else read())
 
         if listings[0]:
             check("the own apps in Marathon run all their instances", probe, mode=self._mode, interval=2.0)
 
-    def _own(self, listing: AppListing) -> list[App]:
+    def _select_own_apps(self, listing: AppListing) -> list[App]:
         listed = listing.by_id()
         return [listed[step.name] for step in self._steps if step.name in listed]
 
-    def _instances_run(self, apps: Sequence[App]) -> CheckOutcome:
+    def _judge_instances(self, apps: Sequence[App]) -> CheckOutcome:
         if short := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
             hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
-            return CheckOutcome(False, _counts(short), apps_table(short), hint)
+            return CheckOutcome(False, _describe_counts(short), apps_table(short), hint)
         instances = sum(app["instances"] for app in apps)
         return CheckOutcome(True, f"{plural(len(apps), 'app')} with {plural(instances, 'instance')}")
 
-    def _failure(self, result: ApplyResult) -> ApplyFailed | GateRefused:
+    def _combine_errors(self, result: ApplyResult) -> ApplyFailed | GateRefused:
         lines = [f"{name} ({self._site.app_origin(name[1:])}): {error}" for name, error in self._errors.items()]
         if dependent := sorted(self._stopped - self._errors.keys()):
             lines.append(f"left as they are, because they depend on that: {first(dependent, NAMED)}")
@@ -210,5 +220,5 @@ def _is_only_drift(app: App) -> bool:
     return app_state(app) == "outdated" and app["instances"] > 0 and is_complete(app)
 
 
-def _counts(apps: Sequence[App]) -> str:
+def _describe_counts(apps: Sequence[App]) -> str:
     return first([f"{app['id']} ({task_counts(app)})" for app in apps], NAMED)

@@ -53,7 +53,7 @@ NOT_COUNTED = "a drill is not counted among the changes"
 
 
 def declare_kill(app: str) -> ActiveCheck:
-    """Return what `CrashDrill.kill` does to an app."""
+    """Return the declaration, for the record, that a drill kills a task of this app."""
     return ActiveCheck("task", app_id(app), f"kill of a task of {app_id(app)}")
 
 
@@ -160,9 +160,10 @@ class CrashDrill:
         is_replaced = bool(new) and all(task.runs for task in new)
         holds = crashed not in after and is_replaced and running >= desired
         hint = "check Marathon's queue: the delay before the next attempt grows with each failure"
-        return CheckOutcome(holds, "; ".join(parts), self._comparison(before, after), None if holds else hint)
+        return CheckOutcome(holds, "; ".join(parts), self._tabulate_tasks(before, after), None if holds else hint)
 
-    def _comparison(self, before: dict[str, MarathonTask], after: dict[str, MarathonTask]) -> pd.DataFrame:
+    def _tabulate_tasks(self, before: dict[str, MarathonTask], after: dict[str, MarathonTask]) -> pd.DataFrame:
+        """Return a table of each task's state before and after the kill."""
         rows = []
         for name, task in (before | after).items():
             earlier = before[name].state if name in before else ""
@@ -235,7 +236,7 @@ class HostLosses:
         tasks: Iterable[Task],
         silent: Iterable[str] = (),
     ) -> HostLosses:
-        """Determine the losses from the state of Mesos' leader (in `registrations`) and Marathon's apps and tasks.
+        """Return the losses, from the state of Mesos' leader (in `registrations`) and Marathon's apps and tasks.
 
         `silent`: hosts that do not answer over SSH.
         """
@@ -253,11 +254,11 @@ class HostLosses:
         listed = list(map(MarathonTask.of, tasks))
         spelled = host_names(site, registrations.cluster)
         names |= {task.host: spelled[task.host] for task in listed if task.host in spelled}
-        losses = _lost_tasks(registrations.cluster, names, list(apps), listed, lost)
-        return cls(lost, tuple(_with_replacements(losses, listed)), names)
+        losses = _find_lost_tasks(registrations.cluster, names, list(apps), listed, lost)
+        return cls(lost, tuple(_match_replacements(losses, listed)), names)
 
     def outcome(self) -> CheckOutcome:
-        """4.3: every host that runs tasks is available; otherwise the table shows where its tasks run now."""
+        """Check that no host is lost (4.3). Otherwise the outcome's table shows where its tasks run now."""
         if not self.hosts:
             return CheckOutcome(True, "the slave of every host is registered and active")
         parts = []
@@ -281,27 +282,26 @@ class HostLosses:
         for task in self.tasks:
             since = time_cell(task.at)
             replacement = task.replacement.id if task.replacement else ""
-            rows.append((task.app, task.id, task.host, since, self._place(task), replacement))
+            rows.append((task.app, task.id, task.host, since, self._describe_new_place(task), replacement))
         return pd.DataFrame(rows, columns=["app", "task", "was on", "since (UTC)", "is on", "task there"], dtype=object)
 
-    def _place(self, task: LostTask) -> str:
+    def _describe_new_place(self, task: LostTask) -> str:
         if task.replacement is not None:
             return f"{task_place(task.replacement, self.names)} ({task.replacement.state})"
         return "– still listed there" if task.at is None else "– not replaced yet"
 
 
-def _lost_tasks(
+def _find_lost_tasks(
     state: ClusterState, names: Mapping[str, str], apps: list[App], tasks: list[MarathonTask], lost: Mapping[str, str]
 ) -> list[LostTask]:
-    """Return the tasks of lost hosts, in the order of their loss: from Mesos' state, the last failures of apps, and
-    Marathon's tasks."""
+    """Return the tasks of lost hosts, earliest loss first, from Mesos' state and Marathon's failures and tasks."""
     failures = [
         {**failure, "host": names.get(failure["host"], failure["host"])}
         for app in apps
         if (failure := app.get("lastTaskFailure"))
     ]
     places = {failure["slaveId"]: failure["host"] for failure in failures if failure.get("slaveId")}
-    losses = _lost_in_mesos(state, names, places, lost)
+    losses = _find_lost_in_mesos(state, names, places, lost)
     for failure in failures:
         if failure["state"] in GONE and failure["host"] in lost:
             lost_at = seconds(failure["timestamp"])
@@ -315,7 +315,7 @@ def _lost_tasks(
     return sorted(losses.values(), key=lambda task: task.at or float("inf"))
 
 
-def _lost_in_mesos(
+def _find_lost_in_mesos(
     state: ClusterState, names: Mapping[str, str], places: Mapping[str, str], lost: Mapping[str, str]
 ) -> dict[str, LostTask]:
     """Return the tasks of lost hosts that Mesos lists, by id. `places`: the hosts of slaves according to Marathon."""
@@ -336,7 +336,7 @@ def _lost_in_mesos(
     return losses
 
 
-def _with_replacements(lost: Iterable[LostTask], tasks: Iterable[MarathonTask]) -> Iterator[LostTask]:
+def _match_replacements(lost: Iterable[LostTask], tasks: Iterable[MarathonTask]) -> Iterator[LostTask]:
     """Yield each lost task with its replacement, if there is one.
 
     The replacement is the app's first task started after the loss, unless that already replaces another lost task.

@@ -27,7 +27,7 @@ SEARCHED = 200
 
 
 def record_start(change: AppChange) -> AppChange:
-    """Record the deployment that a request has started, if any, and return `change`."""
+    """Write the id of the deployment that a request has started, if any, to the journal. Return `change`."""
     if change.deployment and change.outcome != "unchanged":
         emit(event=EVENT, app=change.app_id, id=change.deployment)
     return change
@@ -51,7 +51,7 @@ def with_replacement(change: Change, app: App) -> Change:
         if lock := _describe_shared_lock(deployment, app):
             change = replace(change, summary=f"{change.summary}; {lock}")
             continue
-        text = f"cancels the unfinished {_describe(deployment)}"
+        text = f"cancels the unfinished {_describe_deployment(deployment)}"
         change = replace(change, consequence=change.consequence or f"{app['id']}: {change.summary}")
         change = replace(change.with_gate(REPLACE, f"this {text}"), summary=f"{change.summary}; {text}")
         change = replace(change, actions=(*change.actions, name))
@@ -71,10 +71,10 @@ def _describe_shared_lock(deployment: Mapping[str, Any], app: App) -> str | None
     others = sorted(affected - {app["id"]})
     if not others:
         return None
-    return f"{app['id']} is locked by the {_describe(deployment)}; it also changes {', '.join(others)}"
+    return f"{app['id']} is locked by the {_describe_deployment(deployment)}; it also changes {', '.join(others)}"
 
 
-def _describe(deployment: Mapping[str, Any]) -> str:
+def _describe_deployment(deployment: Mapping[str, Any]) -> str:
     return f"deployment {deployment['id']} of {deployment['version']}, which {_describe_origin(deployment['id'])}"
 
 

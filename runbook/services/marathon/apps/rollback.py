@@ -16,10 +16,10 @@ from runbook.services.marathon.definitions import App
 def rollback_transitions(marathon: Marathon, deployment: Mapping[str, Any]) -> list[AppTransition]:
     """Return what a rollback does to each app of a deployment that still exists. Raises ServiceError."""
     apps = filter(None, map(marathon.find, sorted(deployment["affectedApps"])))
-    return [_undoing(marathon, app, deployment["version"]) for app in apps]
+    return [_build_undo_transition(marathon, app, deployment["version"]) for app in apps]
 
 
-def _undoing(marathon: Marathon, app: App, version: str) -> AppTransition:
+def _build_undo_transition(marathon: Marathon, app: App, version: str) -> AppTransition:
     """Return the transition to the definition before `version`; a restart if Marathon does not list the versions."""
     try:
         previous = marathon.version_before(app["id"], version)
@@ -36,7 +36,10 @@ def rollback_hint(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
 
 
 def rollback_command(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
-    """Return the command that rolls a deployment back. It passes no gate, so it is empty unless no app has data."""
+    """Return the curl command that rolls a deployment back.
+
+    It passes no gate, so it is empty if an app may have data.
+    """
     try:
         transitions = rollback_transitions(marathon, deployment)
     except ServiceError:

@@ -40,7 +40,7 @@ class Room:
         self._ask = slaves
 
     def take(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> DeploymentFit:
-        """Place the tasks that a deployment starts.
+        """Count the tasks that a deployment starts as used in this forecast, and return whether they fit.
 
         `current` is the app with its tasks, if it exists. `restarts`: they are replaced.
         """
@@ -52,13 +52,15 @@ class Room:
             # No old task may end before a new one runs, except for a task on a persistent volume.
             overlaps = math.ceil(app.upgrade.minimum_health * app.instances) >= len(tasks) and not app.is_resident
             if overlaps and (placement := capacity.place(app, ())).best is None:
-                return DeploymentFit(f"no room for a new task beside the old ones ({_lacks(placement)})")
+                return DeploymentFit(f"no room for a new task beside the old ones ({_describe_shortages(placement)})")
             capacity.release(old)
             tasks = []
         while len(tasks) < app.instances:
             placement = capacity.place(app, tasks)
             if placement.best is None:
-                return DeploymentFit(f"room for {len(tasks)} of {app.instances} instances ({_lacks(placement)})")
+                return DeploymentFit(
+                    f"room for {len(tasks)} of {app.instances} instances ({_describe_shortages(placement)})"
+                )
             doubt = doubt or placement.best.reason
             tasks.append(capacity.take(app, placement.best))
         return DeploymentFit(doubt=doubt)
@@ -71,5 +73,5 @@ class Room:
             return None
 
 
-def _lacks(placement: AppPlacement) -> str:
+def _describe_shortages(placement: AppPlacement) -> str:
     return first([f"{fit.slave.hostname}: {fit.reason}" for fit in placement.slaves], 3) or "no slave is registered"

@@ -69,15 +69,16 @@ class DataWriters:
         for volume in volumes:
             if is_host_access(volume.name):
                 continue
-            for other in [*self._writers, *self._declared_mysql(volume)]:
-                if other.name != name and self._meets(volume, desired.constraints, other):
+            for other in [*self._writers, *self._find_declared_mysql(volume)]:
+                if other.name != name and self._may_share_data(volume, desired.constraints, other):
                     if transition.adds_writer(volume):
                         self._refuse_mysql(name, volume, other)
                     shared.add(SharedVolume(other.name, str(other.volume or "unknown volumes"), volume))
         return replace(transition, shared=tuple(sorted(shared)))
 
-    def _meets(self, volume: DataVolume, constraints: Sequence[Constraint], other: _Writer) -> bool:
-        if other.volume and (is_host_access(other.volume.name) or not _overlap(volume, other.volume)):
+    def _may_share_data(self, volume: DataVolume, constraints: Sequence[Constraint], other: _Writer) -> bool:
+        """Return whether `other` may write to the same data as an app with this volume and these constraints."""
+        if other.volume and (is_host_access(other.volume.name) or not _do_volumes_overlap(volume, other.volume)):
             return False
         if not volume.is_per_host or volume.driver:  # it may be the same data on every host
             return True
@@ -86,6 +87,7 @@ class DataWriters:
         return _can_all_hold([*constraints, *other.constraints], self._names)
 
     def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
+        """Raise StepFailed if the app `name` and the writer `other` would share MySQL's data directory."""
         if other.volume is None:
             return
         if other.name == self._mysql and self._has_databases(other.volume):
@@ -101,7 +103,7 @@ class DataWriters:
 
     def _has_databases(self, volume: DataVolume) -> bool:
         """Return whether a volume of MySQL is its data directory. Others, such as one for dumps, may be shared."""
-        if self._mysql_volume and _overlap(volume, self._mysql_volume):
+        if self._mysql_volume and _do_volumes_overlap(volume, self._mysql_volume):
             return True
         return volume.mounted_at.rstrip("/") == "/var/lib/mysql"
 
@@ -111,9 +113,10 @@ class DataWriters:
 
     @cached_property
     def _writers(self) -> list[_Writer]:
+        """The writers that Marathon lists, and the planned ones. Raises StepFailed if Marathon does not answer."""
         try:
             with AppListing.of(self._site) as fresh:
-                writers = list(_listed(self._listing or fresh))
+                writers = list(_list_writers(self._listing or fresh))
         except ServiceError as error:
             raise StepFailed(
                 f"could not list the other apps that may use its data: {error.message}", error.hint or "run it again"
@@ -122,36 +125,46 @@ class DataWriters:
             writers += [_Writer(app.id, volume, app.constraints) for volume in app.volumes]
         return writers
 
-    def _declared_mysql(self, volume: DataVolume) -> Iterator[_Writer]:
+    def _find_declared_mysql(self, volume: DataVolume) -> Iterator[_Writer]:
         """Yield MySQL as the parameters have it, if it overlaps `volume`: its data stays while its app is deleted."""
         mysql, slaves = self._site.mysql, self._site.having("mesos_slave")
-        if mysql.image in self._site.images and slaves and self._mysql_volume and _overlap(volume, self._mysql_volume):
+        if (
+            mysql.image in self._site.images
+            and slaves
+            and self._mysql_volume
+            and _do_volumes_overlap(volume, self._mysql_volume)
+        ):
             host = next((host for host in slaves if host.name == mysql.host), slaves[0])
             hostname = registered_hostname(self._site, host.name)
-            yield _Writer(self._mysql, self._mysql_volume, _on(hostname or host.address), is_slave_named=bool(hostname))
+            yield _Writer(
+                self._mysql, self._mysql_volume, _pin_to_host(hostname or host.address), is_slave_named=bool(hostname)
+            )
 
 
-def _listed(listing: AppListing) -> Iterator[_Writer]:
+def _list_writers(listing: AppListing) -> Iterator[_Writer]:
+    """Yield a writer for each volume of Marathon's apps, of their tasks that may still run, and of its pods."""
     for listed in listing.apps():
         app = MarathonApp.of(listing.with_task_definitions(listed))
         yield from (_Writer(app.id, volume, app.constraints, runs=bool(app.instances)) for volume in app.volumes)
         for task in (task for task in app.tasks if task.may_run):
             if task.is_unknown:
-                yield _Writer(app.id, None, _on(task.host), runs=True)
+                yield _Writer(app.id, None, _pin_to_host(task.host), runs=True)
                 continue
             definition = task.definition or app
-            rules = _on(task.host) + [rule for rule in definition.constraints if rule.attribute != "hostname"]
+            rules = _pin_to_host(task.host) + [rule for rule in definition.constraints if rule.attribute != "hostname"]
             yield from (_Writer(app.id, volume, rules, runs=True) for volume in definition.volumes)
     for pod in listing.pods():
         runs = bool((pod.get("scaling") or {}).get("instances", 1))
-        yield from (_Writer(f"pod {pod['id']}", volume, _of_pod(pod), runs) for volume in data_volumes(pod))
+        yield from (
+            _Writer(f"pod {pod['id']}", volume, _read_pod_constraints(pod), runs) for volume in data_volumes(pod)
+        )
 
 
-def _overlap(volume: DataVolume, other: DataVolume) -> bool:
-    return _contains(volume, other) or _contains(other, volume)
+def _do_volumes_overlap(volume: DataVolume, other: DataVolume) -> bool:
+    return _contains_volume(volume, other) or _contains_volume(other, volume)
 
 
-def _contains(outer: DataVolume, inner: DataVolume) -> bool:
+def _contains_volume(outer: DataVolume, inner: DataVolume) -> bool:
     if outer.storage is Storage.PATH and inner.storage is Storage.PATH:
         return f"{inner.name}/".startswith(f"{outer.name.rstrip('/')}/")
     kinds = {outer.storage, inner.storage}  # an external volume is a volume of Docker with a driver
@@ -161,11 +174,11 @@ def _contains(outer: DataVolume, inner: DataVolume) -> bool:
 # constraints
 
 
-def _on(host: str) -> list[Constraint]:
+def _pin_to_host(host: str) -> list[Constraint]:
     return [Constraint("hostname", "CLUSTER", host)]
 
 
-def _of_pod(pod: App) -> list[Constraint]:
+def _read_pod_constraints(pod: App) -> list[Constraint]:
     rules = ((pod.get("scheduling") or {}).get("placement") or {}).get("constraints") or ()
     return [Constraint(rule["fieldName"], rule["operator"], str(rule.get("value") or "")) for rule in rules]
 
@@ -175,12 +188,13 @@ def _can_all_hold(constraints: Sequence[Constraint], names: Mapping[str, str]) -
     for constraint in constraints:
         rules = [rule for rule in constraints if rule.attribute == constraint.attribute and rule.value]
         values = constraint.listed_values
-        if values and not any(all(_allows(rule, value, names) for rule in rules) for value in values):
+        if values and not any(all(_may_allow(rule, value, names) for rule in rules) for value in values):
             return False
     return True
 
 
-def _allows(constraint: Constraint, candidate: str, names: Mapping[str, str]) -> bool:
+def _may_allow(constraint: Constraint, candidate: str, names: Mapping[str, str]) -> bool:
+    """Return False only if the constraint surely excludes the value `candidate`."""
     if values := constraint.listed_values:
         if candidate in values or constraint.attribute != "hostname":
             return candidate in values

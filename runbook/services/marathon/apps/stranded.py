@@ -46,11 +46,11 @@ def stranded_tasks(
         if listed:
             evidence = f"{subject} does not answer the leader; Mesos gives up on it after its ping timeout"
         else:
-            evidence = f"{subject} the leader does not list; {_outlook(state, time)}"
+            evidence = f"{subject} the leader does not list; {_describe_removal_time(state, time)}"
         yield STRANDED.finding(host, evidence)
 
 
-def _outlook(state: ClusterState, time: float) -> str:
+def _describe_removal_time(state: ClusterState, time: float) -> str:
     """Return when the leader removes the slaves that have not registered with it. Each election restarts that time."""
     flags = state.flags
     timeout = flags.get("agent_reregister_timeout") or flags.get("slave_reregister_timeout") or "10mins"

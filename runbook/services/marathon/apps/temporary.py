@@ -1,4 +1,4 @@
-"""Temporary apps, with which chapters 4 and 5 prove their claims on a site without the document's apps.
+"""Temporary apps, with which chapters 4 and 5 prove their claims on a site without the 2016 guide's apps.
 
 Such an app belongs to the checks that use it: creating and removing it is not a change of the cluster. Its id and
 its label identify one that a killed run left behind.
@@ -46,13 +46,13 @@ _SMALL: App = {"cpus": 0.01, "mem": 32, "instances": 1, "labels": LABELS}
 
 
 def greeter() -> App:
-    """Return an app that answers like the document's `hello`. On a host without `nc` it only runs."""
+    """Return an app that answers like the 2016 guide's `hello`. On a host without `nc` it only runs."""
     command = f'while true; do ( echo "HTTP/1.0 200 Ok"; echo; echo "{GREETING}" ) | nc -l $PORT || sleep 1; done'
     return {"id": COMMAND, "cmd": command, **_SMALL}
 
 
 def clock(site: Site, image: str) -> App:
-    """Return an app that prints the time in a container, like the document's, on the slaves that have Docker.
+    """Return an app that prints the time in a container, like the 2016 guide's, on the slaves that have Docker.
 
     Raises ServiceError if some have none, and Mesos does not answer.
     """
@@ -80,7 +80,10 @@ def without_nc(hosts: Hosts) -> list[str]:
 
 
 def can_run_clock(hosts: Hosts, image: str) -> bool:
-    """Return whether an image has the programs that `clock` needs. As in Mesos, its entry point is replaced."""
+    """Run an image briefly on each host, and return whether it has the programs that `clock` needs.
+
+    As in Mesos, its entry point is replaced.
+    """
     require_fresh_facts()
     if not all(isinstance(answer, Found) for answer in hosts.ask(InspectedImage(image)).values()):
         return False  # `docker run` would pull it, from Docker Hub if its name has no registry
@@ -92,7 +95,7 @@ def can_run_clock(hosts: Hosts, image: str) -> bool:
 
 
 def declare_app(name: str) -> ActiveCheck:
-    """Return what a `TemporaryApp` with this id writes."""
+    """Return the declaration, for the record, that a check creates the temporary app with this id."""
     return ActiveCheck("marathon", name, f"temporary app {name}")
 
 
@@ -123,7 +126,7 @@ class TemporaryApp:
         instances = (self.instances or 1) if instances is None else instances
         if instances != self.instances:
             with Marathon.of(self.site) as marathon:
-                if obstacle := self._deploy(marathon, {**self.app, "instances": instances}):
+                if obstacle := self._deploy_and_wait(marathon, {**self.app, "instances": instances}):
                     return obstacle
             self.instances = instances
         return CheckOutcome(True, f"the temporary app {self.name} runs {plural(instances, 'instance')}")
@@ -135,11 +138,11 @@ class TemporaryApp:
         """
         if self._requested:
             with Marathon.of(self.site) as marathon:
-                _remove(marathon, marathon.find(self.name))
+                _delete_if_temporary(marathon, marathon.find(self.name))
             self._requested, self.instances = False, None
 
-    def _deploy(self, marathon: Marathon, desired: App) -> CheckOutcome | None:
-        """Return why the instances do not run; None once they do."""
+    def _deploy_and_wait(self, marathon: Marathon, desired: App) -> CheckOutcome | None:
+        """Deploy `desired`, after deleting a leftover of an earlier run. Return None once it runs, or why not."""
         current = marathon.find(self.name)
         if current is not None and not is_temporary(current):
             return CheckOutcome.not_evaluated(f"the id of the temporary app, {self.name}, belongs to another app")
@@ -147,7 +150,7 @@ class TemporaryApp:
         try:
             if current is not None and not self._requested:  # tasks that a killed run has left would prove nothing
                 with declare_app(self.name).writing():
-                    _remove(marathon, current)
+                    _delete_if_temporary(marathon, current)
                 current = None
             fit = Room(lambda: slaves_of(self.site)).take(desired, current, restarts=False)
             if fit.lacks:
@@ -161,7 +164,7 @@ class TemporaryApp:
         return None
 
 
-def _remove(marathon: Marathon, app: App | None) -> None:
+def _delete_if_temporary(marathon: Marathon, app: App | None) -> None:
     if app is not None and is_temporary(app):
         follow(marathon, marathon.delete(app["id"], force=True), deadline=REMOVAL)
 

@@ -66,25 +66,33 @@ def refusals(
     """Yield `field: reason` for each rule that a definition breaks. The arguments are those of `require_valid`."""
     if minor_version(str(info["version"])) > (1, 1):
         return
-    app = _updated(current, as_request(desired))
-    for rules in (_command, _values, _container, _ports, _health_checks, _readiness_checks, _upgrades):
+    app = _merge_update(current, as_request(desired))
+    for rules in (
+        _check_command,
+        _check_values,
+        _check_container,
+        _check_ports,
+        _check_health_checks,
+        _check_readiness_checks,
+        _check_upgrades,
+    ):
         yield from rules(app)
-    if _persistent_volumes(app) or _persistent_volumes(current or {}):
-        yield from _residency(app, current, info)
+    if _get_persistent_volumes(app) or _get_persistent_volumes(current or {}):
+        yield from _check_residency(app, current, info)
     features = (info.get("marathon_config") or {}).get("features")
     if features is not None and "external_volumes" not in features:
         external = (volume for volume in volumes_of(app) if volume.get("external"))
         yield from ("container.volumes: an external one needs --enable_features external_volumes" for _ in external)
     if ports := service_ports(app):
-        yield from _taken_ports(app["id"], ports, others())
+        yield from _check_service_ports(app["id"], ports, others())
 
 
 def service_ports(app: App) -> set[int]:
     """Return the service ports of an app's port mappings, without those that are left to Marathon."""
-    return {mapping.get("servicePort") or 0 for mapping in _bridged(app) or ()} - {0}
+    return {mapping.get("servicePort") or 0 for mapping in _get_bridged_mappings(app) or ()} - {0}
 
 
-def _updated(current: App | None, request: App) -> App:
+def _merge_update(current: App | None, request: App) -> App:
     """Return the definition after an update: the fields that the runbook does not reset stay in force."""
     staying = ("cmd", "args", "container", "instances", "upgradeStrategy", "residency", "ipAddress")
     kept = {name: value for name, value in as_request(current).items() if name in staying} if current else {}
@@ -93,7 +101,8 @@ def _updated(current: App | None, request: App) -> App:
     return kept | request
 
 
-def _command(app: App) -> Iterator[str]:
+def _check_command(app: App) -> Iterator[str]:
+    """Yield the rules that `cmd`, `args` and `executor` break."""
     if "cmd" in app and "args" in app:
         yield "args: remove it, even if it is empty, or remove cmd"
     if app.keys().isdisjoint(("cmd", "args", "container")):
@@ -104,7 +113,8 @@ def _command(app: App) -> Iterator[str]:
         yield "executor: must be a path, or //cmd"
 
 
-def _values(app: App) -> Iterator[str]:
+def _check_values(app: App) -> Iterator[str]:
+    """Yield the rules that the launch delays, roles, constraints and `env` break."""
     for name in ("backoffSeconds", "maxLaunchDelaySeconds"):
         if app.get(name, 0) % 1:
             yield f"{name}: must be a whole number"
@@ -118,7 +128,8 @@ def _values(app: App) -> Iterator[str]:
             yield f"env.{name}: this version has no secrets of its own"
 
 
-def _container(app: App) -> Iterator[str]:
+def _check_container(app: App) -> Iterator[str]:
+    """Yield the rules that the container and its volumes break."""
     if "container" not in app:
         return
     docker = docker_of(app)
@@ -138,33 +149,34 @@ def _container(app: App) -> Iterator[str]:
         yield from (f"container.volumes[{number}].{name}: is required" for name in needed if not volume.get(name))
 
 
-def _mappings(app: App) -> list[App]:
+def _get_port_mappings(app: App) -> list[App]:
     return docker_of(app).get("portMappings") or []
 
 
-def _bridged(app: App) -> list[App] | None:
+def _get_bridged_mappings(app: App) -> list[App] | None:
     """Return the port mappings if they are in effect; None if the app has the ports of `port_definitions`."""
     return docker_of(app).get("portMappings") if docker_of(app).get("network") == "BRIDGE" else None
 
 
-def _task_ports(app: App) -> list[App]:
-    mappings = _bridged(app)
+def _get_task_ports(app: App) -> list[App]:
+    mappings = _get_bridged_mappings(app)
     return port_definitions(app) if mappings is None else mappings
 
 
-def _ports(app: App) -> Iterator[str]:
+def _check_ports(app: App) -> Iterator[str]:
+    """Yield the rules that the port definitions and port mappings break."""
     definitions = port_definitions(app)
     if definitions and "ipAddress" in app:
         yield "ipAddress: an app cannot have both an address and ports"
-    for port in _repeated(definition.get("port") for definition in definitions):
+    for port in _find_duplicates(definition.get("port") for definition in definitions):
         yield f"portDefinitions: port {port} is given twice"
-    for port in _repeated(mapping.get("servicePort") for mapping in _bridged(app) or ()):
+    for port in _find_duplicates(mapping.get("servicePort") for mapping in _get_bridged_mappings(app) or ()):
         yield f"container.docker.portMappings: the service port {port} is given twice"
     for field, ports, protocols in (
         ("portDefinitions", definitions, ("tcp", "udp")),
-        ("container.docker.portMappings", _mappings(app), ("tcp", "udp", "tcp,udp", "udp,tcp")),
+        ("container.docker.portMappings", _get_port_mappings(app), ("tcp", "udp", "tcp,udp", "udp,tcp")),
     ):
-        for name in _repeated(port.get("name") for port in ports):
+        for name in _find_duplicates(port.get("name") for port in ports):
             yield f"{field}: the name {name} is given twice"
         for number, port in enumerate(ports):
             if port.get("protocol", "tcp") not in protocols:
@@ -173,12 +185,13 @@ def _ports(app: App) -> Iterator[str]:
                 yield f"{field}[{number}].name: may have only small letters, digits and hyphens"
 
 
-def _repeated(values: Iterable[Any]) -> list[Any]:
+def _find_duplicates(values: Iterable[Any]) -> list[Any]:
     return [value for value, count in Counter(filter(None, values)).items() if count > 1]
 
 
-def _health_checks(app: App) -> Iterator[str]:
-    ports = len(_task_ports(app))
+def _check_health_checks(app: App) -> Iterator[str]:
+    """Yield the rules that the health checks break."""
+    ports = len(_get_task_ports(app))
     for number, check in enumerate(app.get("healthChecks", ())):
         protocol = check.get("protocol", "HTTP")
         if protocol not in _PROTOCOLS:
@@ -193,11 +206,12 @@ def _health_checks(app: App) -> Iterator[str]:
             yield f"healthChecks[{number}].portIndex: the app has no such port"
 
 
-def _readiness_checks(app: App) -> Iterator[str]:
+def _check_readiness_checks(app: App) -> Iterator[str]:
+    """Yield the rules that the readiness checks break."""
     checks = app.get("readinessChecks", ())
     if len(checks) > 1:
         yield "readinessChecks: only one is allowed"
-    names = [port.get("name") for port in _task_ports(app)]
+    names = [port.get("name") for port in _get_task_ports(app)]
     names += [port.get("name") for port in (app.get("ipAddress", {}).get("discovery") or {}).get("ports", ())]
     for number, check in enumerate(checks):
         if (name := check.get("portName", "http-api")) not in names:
@@ -208,28 +222,29 @@ def _readiness_checks(app: App) -> Iterator[str]:
             yield f"readinessChecks[{number}].httpStatusCodesForReady: must not be empty"
 
 
-def _upgrades(app: App) -> Iterator[str]:
+def _check_upgrades(app: App) -> Iterator[str]:
+    """Yield the rules that a single-instance app, or `residency` without a persistent volume, breaks."""
     if app.get("labels", {}).get("MARATHON_SINGLE_INSTANCE_APP") == "true":
         if app.get("instances", 1) > 1:
             yield "instances: MARATHON_SINGLE_INSTANCE_APP allows only 1"
         if upgrade_strategy(app) != (0, 0):
             yield "upgradeStrategy: MARATHON_SINGLE_INSTANCE_APP needs 0 for both capacities"
-    if "residency" in app and not _persistent_volumes(app):
+    if "residency" in app and not _get_persistent_volumes(app):
         yield "residency: needs a persistent volume"
 
 
-def _persistent_volumes(app: App) -> list[App]:
+def _get_persistent_volumes(app: App) -> list[App]:
     return [volume for volume in volumes_of(app) if volume.get("persistent")]
 
 
-def _residency(app: App, current: App | None, info: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what an app with persistent volumes breaks."""
+def _check_residency(app: App, current: App | None, info: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the rules that an app with persistent volumes breaks."""
     minimum, surplus = upgrade_strategy(app)
     if minimum > 0.5 or surplus:
         yield "upgradeStrategy: a persistent volume needs minimumHealthCapacity 0.5 or less, and maximumOverCapacity 0"
     if app.get("acceptedResourceRoles", ["*"]) != ["*"]:
         yield "acceptedResourceRoles: a persistent volume allows only *"
-    for volume in _persistent_volumes(app):
+    for volume in _get_persistent_volumes(app):
         if "/" in volume.get("containerPath", "") or volume.get("mode") == "RO":
             yield "container.volumes: a persistent volume needs the mode RW, and a containerPath without /"
         if volume["persistent"].get("size", 0) <= 0:
@@ -238,18 +253,20 @@ def _residency(app: App, current: App | None, info: Mapping[str, Any]) -> Iterat
         fixed = ("cpus", "mem", "disk", "portDefinitions")
         changed = {difference.top_field for difference in differences(app, current)}
         yield from (f"{name}: cannot change in an app with a persistent volume" for name in fixed if name in changed)
-        if _sizes(app) != _sizes(current):
+        if _get_volume_sizes(app) != _get_volume_sizes(current):
             yield "container.volumes: persistent volumes cannot be added, changed or removed"
     settings = info.get("marathon_config")
     if settings is not None and not settings.get("mesos_role") and app.get("instances", 1):
         yield "container.volumes: no task with a persistent volume starts while Marathon lacks the flag mesos_role"
 
 
-def _sizes(app: App) -> dict[str, Any]:
-    return {volume.get("containerPath", ""): volume["persistent"].get("size") for volume in _persistent_volumes(app)}
+def _get_volume_sizes(app: App) -> dict[str, Any]:
+    return {
+        volume.get("containerPath", ""): volume["persistent"].get("size") for volume in _get_persistent_volumes(app)
+    }
 
 
-def _taken_ports(name: str, ports: set[int], others: Sequence[App]) -> Iterator[str]:
+def _check_service_ports(name: str, ports: set[int], others: Sequence[App]) -> Iterator[str]:
     holders = {port: other["id"] for other in others if other["id"] != name for port in service_ports(other)}
     for port in sorted(ports & holders.keys()):
         yield f"container.docker.portMappings: {holders[port]} has the service port {port}"

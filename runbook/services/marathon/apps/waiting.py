@@ -14,61 +14,61 @@ from runbook.services.marathon.task_failures import BOARD
 _MATCHER = "Marathon, ResourceMatcher.scala"
 
 
-def _waits(name: str, cause: str, hint: str, source: str = _MATCHER, kind: Kind = Kind.EFFECT) -> KnownCause:
+def _define_cause(name: str, cause: str, hint: str, source: str = _MATCHER, kind: Kind = Kind.EFFECT) -> KnownCause:
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=kind)
 
 
-NO_SLAVE = _waits(
+NO_SLAVE = _define_cause(
     "no-slave",
     "no slave is registered",
     "start the slaves (chapter 3)",
     source="the slaves in the state of the leading master",
 )
-NO_OFFER = _waits(
+NO_OFFER = _define_cause(
     "no-offer",
     "Marathon waits for an offer",
     "wait: Mesos may offer it to another framework first, and Marathon declines offers for 2 min at a time",
     kind=Kind.SYMPTOM,
     source="Marathon 1.1.1, --decline_offer_duration",
 )
-UNDECIDED = _waits(
+UNDECIDED = _define_cause(
     "fit-unknown",
     "unknown whether an instance fits",
     "compare {app} with the slave's GPUs, fault domain and reservations, and read Marathon's log",
     kind=Kind.SYMPTOM,
 )
 _BY_SHORTAGE = {
-    Shortage.INACTIVE: _waits(
+    Shortage.INACTIVE: _define_cause(
         "slave-inactive",
         "the slave that it needs is not active",
         "start the slave, or find out why it is disconnected from the master",
         source="the slaves in the state of the leading master",
     ),
-    Shortage.FOREIGN_PORT: _waits(
+    Shortage.FOREIGN_PORT: _define_cause(
         "port-not-offered",
         "its fixed port is not offered",
         "set hostPort of {app} to 0, which assigns an offered port, or add the port to mesos.slave.ports",
         "d2iq-archive/marathon#3272",
     ),
-    Shortage.USED_PORT: _waits(
+    Shortage.USED_PORT: _define_cause(
         "port-in-use",
         "another task has its fixed port",
         "set hostPort of {app} to 0: a fixed port allows one instance per host",
         source="Marathon 1.1.1, PortsMatcher.scala",
     ),
-    Shortage.ROLES: _waits(
+    Shortage.ROLES: _define_cause(
         "role-not-offered",
         "no resources are offered for its roles",
         "add a slave for the roles of {app}, or change its acceptedResourceRoles or Marathon's mesos_role",
         "d2iq-archive/marathon#3290",
     ),
-    Shortage.MISREAD: _waits(
+    Shortage.MISREAD: _define_cause(
         "attribute-misread",
         "Marathon misreads the attribute of a constraint",
         "give the attribute a text as its value, such as r1 (this resets the slave), or upgrade Marathon",
         "Marathon 1.1.1, Constraints.scala",
     ),
-    Shortage.CONSTRAINT: _waits(
+    Shortage.CONSTRAINT: _define_cause(
         "constraint-unmet",
         "a constraint allows no further instance",
         "relax the constraint of {app} (first copy or restore any data that the app keeps on a host), or reduce the "
@@ -76,7 +76,7 @@ _BY_SHORTAGE = {
         "upgradeStrategy.minimumHealthCapacity",
         "d2iq-archive/marathon#1425",
     ),
-    Shortage.AMOUNT: _waits(
+    Shortage.AMOUNT: _define_cause(
         "too-big",
         "an instance does not fit",
         "reduce cpus, mem or disk of {app}, end other tasks, or add a slave",
@@ -100,7 +100,7 @@ def summary(placement: AppPlacement) -> str:
 
 
 def explain_waiting(app: str, placement: AppPlacement, count: int) -> Iterator[Finding]:
-    """Explain why tasks wait although their launch delay is over: once, or for each slave if none has room."""
+    """Yield why tasks wait although their launch delay is over: one finding, or one per slave if none has room."""
     waiting = f"{plural(count, 'task')} to be launched"
     if not placement.slaves:
         yield NO_SLAVE.finding("", waiting)

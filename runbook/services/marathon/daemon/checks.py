@@ -48,7 +48,7 @@ from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 
-def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: bool = True) -> CheckOutcome:
+def _build_failed_outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: bool = True) -> CheckOutcome:
     """Return a failed outcome built from these findings."""
     hints = dict.fromkeys(finding.hint for finding in findings)
     return CheckOutcome(
@@ -83,10 +83,10 @@ class MarathonMember:
 
 def members_of(site: Site) -> tuple[MarathonMember, ...]:
     """Return the members of the election, the leader first. Raises ServiceError if ZooKeeper does not answer."""
-    return _election(site)[1]
+    return _read_election(site)[1]
 
 
-def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
+def _read_election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
     """Return the znode below which the instances elect, and its members. Without members, all searched znodes."""
     paths = [f"{site.marathon.zk_path}/{name}" for name in ("leader-curator", "leader")]
     with session_of(site) as zookeeper:
@@ -98,13 +98,15 @@ def _election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
 
 
 def views_of(site: Site, marathon: Marathon) -> list[InstanceView]:
-    """Ask all instances. A leader that announces itself by another name gets the address at which it is asked."""
+    """Return what each instance reports, with the leader's announced name replaced by the address that is asked."""
     views = {view.name: view for view in marathon.views()}
-    return [replace(view, leader=view.leader and _as_asked(site, views, view.leader)) for view in views.values()]
+    return [
+        replace(view, leader=view.leader and _resolve_announced(site, views, view.leader)) for view in views.values()
+    ]
 
 
-def _as_asked(site: Site, views: Mapping[str, InstanceView], announced: str) -> str:
-    """Return the address at which the instance is asked that announces itself as `hostname:port`."""
+def _resolve_announced(site: Site, views: Mapping[str, InstanceView], announced: str) -> str:
+    """Return the address that is asked for the instance announced as `hostname:port`; unchanged if unknown."""
     known = [view.address for view in views.values()]
     resolver = next((host for host in site.hosts if host.name in views and views[host.name].problem is None), None)
     if announced in known or resolver is None:
@@ -116,10 +118,10 @@ def _as_asked(site: Site, views: Mapping[str, InstanceView], announced: str) -> 
     return announced
 
 
-def _misled(
+def _find_misled_standbys(
     site: Site, views: Mapping[str, InstanceView], members: Sequence[MarathonMember], renamable: Collection[str]
 ) -> Iterator[str]:
-    """Yield the standbys that stand for election by their address, but do not find the leader by its name."""
+    """Yield the standbys that take part in the election, but cannot resolve the name of a `renamable` leader."""
     leaders = [host for host, view in views.items() if view.problem is None and view.leader == view.address]
     if set(leaders).isdisjoint(renamable):
         return
@@ -160,9 +162,9 @@ class Instances:
         with Marathon.of(site) as marathon:
             views = {view.name: view for view in views_of(site, marathon)}
         answered = any(view.problem is None for view in views.values())
-        path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
-        misled = tuple(_misled(site, views, members, renamable))
-        aliases = {member.address: _as_asked(site, views, member.address) for member in members}
+        path, members = _read_election(site) if answered or ask_zookeeper else (cls.path, ())
+        misled = tuple(_find_misled_standbys(site, views, members, renamable))
+        aliases = {member.address: _resolve_announced(site, views, member.address) for member in members}
         members = tuple(replace(member, address=aliases[member.address]) for member in members)
         return cls(views, members, path, site.marathon.version, misled, aliases)
 
@@ -189,14 +191,14 @@ class Instances:
         return (view.problem is None or view.silent) and self.leader in (host, None)
 
     def led(self) -> CheckOutcome:
-        """4.2: one instance leads, according to ZooKeeper and to every instance that answers."""
-        return self._judge(list(self._leader_findings()))
+        """Check that one instance leads, according to ZooKeeper and to every instance that answers (4.2)."""
+        return self._build_outcome(list(self._find_leader_problems()))
 
     def complete(self) -> CheckOutcome:
-        """4.2: every instance answers, has exactly one election znode, and names the same leader."""
+        """Check that every instance answers, has exactly one election znode, and names the same leader (4.2)."""
         if not self.answering:
             return self.led()
-        return self._judge([*self._leader_findings(), *self._instance_findings()])
+        return self._build_outcome([*self._find_leader_problems(), *self._find_instance_problems()])
 
     def can_spare(self, host: str) -> CheckOutcome:
         """Check that the instance on `host` may be restarted.
@@ -225,7 +227,7 @@ class Instances:
         return CheckOutcome(False, f"only {host} answers", self._frame, "start the other instances first")
 
     def is_back(self, host: str) -> CheckOutcome:
-        """4.2: the restarted instance on `host` answers, which it only does if it reaches a leader.
+        """Check that the restarted instance on `host` answers, which it only does if it reaches a leader.
 
         One that is `misled` counts as back: it cannot answer before the leader, which is restarted last, is renamed.
         """
@@ -239,7 +241,7 @@ class Instances:
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
-        """4.2: `is_back` holds for each of these hosts."""
+        """Check that `is_back` holds for each of these hosts."""
         failed = (outcome for outcome in (self.is_back(host.name) for host in hosts) if not outcome.holds)
         return next(failed, CheckOutcome(True, f"{', '.join(host.name for host in hosts)} answer"))
 
@@ -264,10 +266,11 @@ class Instances:
 
     @property
     def _frame(self) -> pd.DataFrame:
+        """A row for each instance. The column `problem` exists only if one does not answer."""
         rows = [
             {
                 "host": name,
-                "role": self._role(view),
+                "role": self._describe_role(view),
                 "address": view.address,
                 "version": view.version or "",
                 "names": view.leader or "",
@@ -280,21 +283,23 @@ class Instances:
         frame = pd.DataFrame(rows)
         return frame if frame["problem"].any() else frame.drop(columns="problem")
 
-    def _role(self, view: InstanceView) -> str:
+    def _describe_role(self, view: InstanceView) -> str:
         if view.problem is not None:
             return "does not answer"
         return "leader" if view.address == self.elected else "standby"
 
-    def _judge(self, findings: Sequence[Finding]) -> CheckOutcome:
+    def _build_outcome(self, findings: Sequence[Finding]) -> CheckOutcome:
+        """Return a failed outcome with these findings; without any, one that holds and names the leader."""
         if findings:
-            outcome = _outcome(findings, self._frame, evaluated=bool(self.answering))
+            outcome = _build_failed_outcome(findings, self._frame, evaluated=bool(self.answering))
             return outcome.blaming(*list_blamed(findings, self.views))
         naming = f"named by {len(self.answering)} of {len(self.views)} instances"
         return CheckOutcome(
             True, f"{self.leader or FOREIGN} ({self.elected}) leads (znode {self.members[0].znode}), {naming}"
         )
 
-    def _leader_findings(self) -> Iterator[Finding]:
+    def _find_leader_problems(self) -> Iterator[Finding]:
+        """Yield a finding if no instance answers, none is elected, or they disagree on the leader."""
         if not self.answering:
             evidence = join_failures([f"{name}: {view.problem}" for name, view in self.views.items()])
             host = next((name for name, view in self.views.items() if view.address == self.elected), None)
@@ -324,7 +329,8 @@ class Instances:
                 hint = f"restart it: systemctl restart marathon on {name}"
                 yield Finding(name, "the leader does not consider itself elected", "/v2/info: elected is false", hint)
 
-    def _instance_findings(self) -> Iterator[Finding]:
+    def _find_instance_problems(self) -> Iterator[Finding]:
+        """Yield a finding for each instance that does not answer, has no or several znodes, or is foreign."""
         hosts = {view.address: name for name, view in self.views.items()}
         hostname = place_of("hostname", self.version)
         znodes: dict[str, list[str]] = {}
@@ -405,12 +411,12 @@ def other_settings(site: Site, info: Mapping[str, Any], *, with_flags: bool = Tr
     ]
     if with_flags:
         reported = [item for section, _ in desired for item in (info.get(section) or {}).items()]
-        differences += _other_flags(site, reported)
+        differences += _compare_declared_flags(site, reported)
     return differences
 
 
-def _other_flags(site: Site, reported: Sequence[tuple[str, Any]]) -> list[str]:
-    """Return a text for each reported value that no instance declares: any of them may lead."""
+def _compare_declared_flags(site: Site, reported: Sequence[tuple[str, Any]]) -> list[str]:
+    """Return a text for each flag that all instances declare, and that the leader reports with another value."""
     declared = [declared_settings(flag_source(site), site, host) for host in site.having("marathon")]
     differences = []
     for key, value in reported:
@@ -449,10 +455,10 @@ class MarathonFramework:
             return cls(name, info.get("frameworkId"), masters.cluster(), settings)
 
     def registered(self) -> CheckOutcome:
-        """4.2: the leading master lists the framework with this id as active."""
-        frame = self._frame()
-        if findings := list(self._findings()):
-            return _outcome(findings, frame)
+        """Check that the leading master lists the framework as active, and that no setting differs (4.2)."""
+        frame = self._tabulate_frameworks()
+        if findings := list(self._find_problems()):
+            return _build_failed_outcome(findings, frame)
         leader, tasks = address_of(self.state.leader or ""), plural(len(self._tasks), "task")
         return CheckOutcome(True, f"{self.id} is active at {leader}, with {tasks}", frame)
 
@@ -460,7 +466,8 @@ class MarathonFramework:
     def _tasks(self) -> list[str]:
         return [task.id for task in self.state.live_tasks if task.framework_id == self.id]
 
-    def _findings(self) -> Iterator[Finding]:
+    def _find_problems(self) -> Iterator[Finding]:
+        """Yield a finding for each differing setting, and one if the framework is inactive or on loopback."""
         loopback = (
             "set LIBPROCESS_IP in /etc/default/marathon on the leader's host to an address that the masters reach"
         )
@@ -481,7 +488,7 @@ class MarathonFramework:
         elif address_of(entry.pid).startswith("127."):
             yield Finding("", "the framework announces a loopback address", entry.pid, loopback)
 
-    def _frame(self) -> pd.DataFrame:
+    def _tabulate_frameworks(self) -> pd.DataFrame:
         """Return the frameworks of this name or id."""
         frame = frameworks_table(self.state)
         own = frame[(frame["name"] == self.name) | (frame["id"] == self.id)].reset_index(drop=True)
@@ -509,10 +516,10 @@ class StoredState:
     def ask(cls, site: Site) -> StoredState:
         """Read the sizes. Raises ServiceError if ZooKeeper does not answer."""
         with session_of(site) as zookeeper:
-            return cls(dict(_sizes(zookeeper, f"{site.marathon.zk_path}/state")))
+            return cls(dict(_read_znode_sizes(zookeeper, f"{site.marathon.zk_path}/state")))
 
     def within_limit(self) -> CheckOutcome:
-        """4.2: every znode is smaller than 400 KB. ZooKeeper's limit is 1 MB."""
+        """Check that every znode is smaller than 400 KB (4.2). ZooKeeper's limit is 1 MB."""
         large = [f"{name} ({size / 1024:.0f} KB)" for name, size in self.sizes.items() if size >= LARGE]
         if not large:
             return CheckOutcome(True, f"{plural(len(self.sizes), 'znode')}, all below 400 KB", self.table())
@@ -527,7 +534,7 @@ class StoredState:
         return totals.set_axis(["kind", "znodes", "largest (bytes)", "all (bytes)"], axis=1)
 
 
-def _sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple[str, int]]:
+def _read_znode_sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple[str, int]]:
     """Yield the relative path and the size in bytes of each znode below `path`/`below`.
 
     Up to Marathon 1.3 the znodes are in one directory, later in a tree.
@@ -543,4 +550,4 @@ def _sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple
         if stat.dataLength or not stat.numChildren:  # otherwise it is only a directory
             yield name, stat.dataLength
         if stat.numChildren:
-            yield from _sizes(zookeeper, path, f"{name}/")
+            yield from _read_znode_sizes(zookeeper, path, f"{name}/")

@@ -1,4 +1,4 @@
-"""What the leading master makes of Marathon's framework. `status`, `verify` and the rules all judge it here."""
+"""The state of Marathon's framework at the leading master, for `status`, `verify` and the rules."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class FrameworkStanding(Enum):
 
     @classmethod
     def of(cls, framework_id: str | None, leader: ClusterState) -> FrameworkStanding:
-        """Judge the framework with the id that Marathon reports."""
+        """Return the state of the framework with this id at the leading master."""
         entry = leader.framework(framework_id)
         if entry and entry.active:
             return cls.ACTIVE

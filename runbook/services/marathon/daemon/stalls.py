@@ -51,7 +51,7 @@ def is_stalled(host: HostFacts) -> bool:
     unit = host.value(Unit("marathon")) or NO_UNIT
     started = " ".join(unit.properties.get("ExecMainStartTimestamp", "").split()[1:3])  # without weekday and zone
     if unit is NO_UNIT and not host.need(Platform()).has_systemd:
-        events = _logged_events(host)
+        events = _read_logged_events(host)
     elif started and unit.active in ("active", "reloading"):
         journal = JournalMatches(("--since", started, "SYSLOG_IDENTIFIER=marathon"), 2, pattern=_ANY_EVENT)
         events = list(host.need(journal).lines)
@@ -72,7 +72,10 @@ def logs_stall(host: HostFacts) -> bool:
 
 
 def has_stalled(host: HostFacts, joined: JoinTimes) -> bool:
-    """Like `is_stalled`, but judge by the election if the log shows nothing. Also raises ServiceError."""
+    """Return whether the instance has stalled, by its log; if that shows nothing, by its time of joining.
+
+    Raises ElectionNotLogged if it joined long after its start, FactUnknown and ServiceError.
+    """
     try:
         return is_stalled(host)
     except ElectionNotLogged:
@@ -85,7 +88,7 @@ def has_stalled(host: HostFacts, joined: JoinTimes) -> bool:
         raise
 
 
-def _logged_events(host: HostFacts) -> list[str]:
+def _read_logged_events(host: HostFacts) -> list[str]:
     """Return the events in the newest log that has any, on a host without a journal. Each start adds one."""
     files = sorted(host.existing(map(PathStatus, _LOGS)), key=lambda file: file.modified, reverse=True)
     if not files:

@@ -1,6 +1,6 @@
-"""The steps that configure a host as an instance of Marathon (document 4.1 and 4.2).
+"""The steps that configure a host as an instance of Marathon (4.1 and 4.2 of the 2016 guide).
 
-The document writes three files in /etc/marathon/conf, but does not set `LIBPROCESS_IP`, the address to which the
+The 2016 guide writes three files in /etc/marathon/conf, but does not set `LIBPROCESS_IP`, the address to which the
 masters send their answers. Without this variable, Marathon announces the address to which the host's own name resolves.
 On many hosts that is the loopback address, and the framework is never registered.
 
@@ -225,6 +225,10 @@ class MarathonService(ConfiguredDaemon):
     """Resolves the names in these URLs."""
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Return how the daemon differs.
+
+        With `only_if_stalled`, return only a stall, and raise StepFailed if a restart for it would change more.
+        """
         differences = super().compare_on(host, pending)
         if not self.only_if_stalled or differences.keys() == {"election"}:
             return differences
@@ -240,6 +244,7 @@ class MarathonService(ConfiguredDaemon):
         return (*super().needed_facts, PathStatus(restore_guard.DROP_IN))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the daemon's change, or None. Raises StepFailed during a restore, or if its znodes would change."""
         change = super().plan_on(host, pending)
         if change is None:
             return None
@@ -255,6 +260,7 @@ class MarathonService(ConfiguredDaemon):
             raise StepFailed(message, restore_guard.HINT)
 
     def _refuse_other_znodes(self, host: HostFacts, pending: frozenset[str]) -> None:
+        """Raise StepFailed if a restart would give `--master` or `--zk` another znode, or lose that flag."""
         flags = replace(Flags.read(self.flags, host), host=self.host).after(self._select_pending_edits(pending))
         for name, url in self.urls:
             ZnodeFlag(flags, name, url).require_same(changes=True)

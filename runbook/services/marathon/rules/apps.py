@@ -97,7 +97,7 @@ def declared(cluster: ClusterReading) -> Iterator[Finding]:
 @cluster_rule(Area.APPS, "instances", INCOMPLETE, task_failures.LOST, *diagnose.OF_TASKS)
 def tasks(cluster: ClusterReading) -> Iterator[Finding]:
     """Find the apps that are not rolled out, and what their tasks show."""
-    for app in _unwell(cluster):
+    for app in _list_incomplete_apps(cluster):
         findings = list(diagnose.explain_tasks(app))
         if _is_failing(cluster, app):  # its tasks end before their first health check
             repeated = {diagnose.HEALTH_UNKNOWN.id}
@@ -106,10 +106,10 @@ def tasks(cluster: ClusterReading) -> Iterator[Finding]:
             findings = [finding for finding in findings if finding.id not in repeated]
         if app.deployments:
             for deployment in deployments(cluster):
-                findings += diagnose.explain_actions(app, deployment, _url(cluster))
-        yield from _merged(_of_app(cluster, app, finding) for finding in findings)
+                findings += diagnose.explain_actions(app, deployment, _find_answering_url(cluster))
+        yield from _merge_by_cause(_attribute_to_app(cluster, app, finding) for finding in findings)
         severity = Severity.PROBLEM if app_state(app) == "down" else Severity.WARNING
-        involves = [*(_name(cluster, host) for host in app.hosts), *_absent_slaves(cluster)]
+        involves = [*(_resolve_host_name(cluster, host) for host in app.hosts), *_list_absent_slaves(cluster)]
         finding = INCOMPLETE.finding(app.id, task_counts(app), involves=involves, severity=severity)
         working = app.healthy if app.health_checks else app.running
         yield replace(finding, measure=max(0, app.instances - working))
@@ -119,17 +119,17 @@ def tasks(cluster: ClusterReading) -> Iterator[Finding]:
 def failing(cluster: ClusterReading) -> Iterator[Finding]:
     """Find why the last task of an app has failed, if that is why the app lacks instances now."""
     examined = 0
-    for app in _unwell(cluster):
+    for app in _list_incomplete_apps(cluster):
         if _is_failing(cluster, app):
             _, delay = diagnose.queued(app, launch_queue(cluster))
             examined += 1
-            yield _of_app(cluster, app, last_failure(cluster, app, delay, reads_host=examined <= SANDBOXES))
+            yield _attribute_to_app(cluster, app, last_failure(cluster, app, delay, reads_host=examined <= SANDBOXES))
 
 
 @cluster_rule(Area.APPS, "waiting tasks", *waiting.REASONS)
 def placement(cluster: ClusterReading) -> Iterator[Finding]:
     """Find why no slave takes the next task of an app."""
-    for app in _unwell(cluster):
+    for app in _list_incomplete_apps(cluster):
         count, delay = diagnose.queued(app, launch_queue(cluster))
         if not count or delay:
             continue
@@ -137,11 +137,13 @@ def placement(cluster: ClusterReading) -> Iterator[Finding]:
         if places.slaves and not places.hosts(True):
             slave = waiting.nearest(places)
             finding = waiting.explain_slave(app.id, slave)
-            evidence = f"{_name(cluster, slave.slave.hostname)}: {finding.evidence}; {waiting.summary(places)}"
+            evidence = (
+                f"{_resolve_host_name(cluster, slave.slave.hostname)}: {finding.evidence}; {waiting.summary(places)}"
+            )
             finding = replace(finding, subject="", evidence=evidence)
         else:
             (finding,) = waiting.explain_waiting(app.id, places, count)
-        yield _of_app(cluster, app, replace(finding, involves=tuple(_absent_slaves(cluster))))
+        yield _attribute_to_app(cluster, app, replace(finding, involves=tuple(_list_absent_slaves(cluster))))
 
 
 @cluster_rule(Area.APPS, "deployments", ENDLESS)
@@ -159,45 +161,45 @@ def endless(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, reads_host: bool) -> Finding:
-    """Explain the last failure of an app. A host that cannot be read leaves the message of Marathon."""
+    """Return the finding for an app's last failure. With `reads_host`, also read its stderr and the slave's log."""
     failure, site = app.raw["lastTaskFailure"], cluster.site
-    name = _name(cluster, failure["host"])
+    name = _resolve_host_name(cluster, failure["host"])
     stderr: Sequence[str] = ()
     logs: list[str] = []
     host = cluster.host(name) if reads_host and name in site.names.values() else None
     if host is not None:
         with suppress(RunbookError):
             (log_dir,) = directories(site, SLAVE, "log_dir").on(host)
-            log = _lines(host, f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)
+            log = _read_log_end(host, f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)
             logs += (line for line in log if failure["taskId"] in line)
             if path := output_file(site, host, failure["taskId"], "stderr", failure.get("slaveId", "")):
-                stderr = _lines(host, path, 8192)
+                stderr = _read_log_end(host, path, 8192)
                 logs += (
-                    _memory_kills(host, failure.get("slaveId", ""), PurePosixPath(path).parent.name)
+                    _find_oom_kills(host, failure.get("slaveId", ""), PurePosixPath(path).parent.name)
                     if app.image
                     else ()
                 )
     finding = diagnose.explain_last_failure(app, delay, stderr, logs, name)
     if finding.id == task_failures.PORT_TAKEN.id and host is not None:
-        return _with_holder(host, finding)
+        return _add_port_holder(host, finding)
     if finding.id == task_failures.KILLED.id and host is not None and app.image:
         return with_restart(cluster, host, finding, failure.get("timestamp", ""))
     return finding
 
 
-def _lines(host: HostFacts, path: str, size: int) -> Sequence[str]:
+def _read_log_end(host: HostFacts, path: str, size: int) -> Sequence[str]:
     log = host.value(LogEnd(path, size))
     return log.lines if log else ()
 
 
-def _memory_kills(host: HostFacts, slave_id: str, run: str) -> list[str]:
+def _find_oom_kills(host: HostFacts, slave_id: str, run: str) -> list[str]:
     """Return Docker's report if the kernel killed the container of a run. From Mesos 1.4 on, names lack the slave."""
     containers = host.existing(map(InspectedContainer, (f"mesos-{slave_id}.{run}", f"mesos-{run}")))
     killed = [container for container in containers if container.inspected["State"].get("OOMKilled")]
     return [f"Docker reports OOMKilled for {container.name}" for container in killed]
 
 
-def _with_holder(host: HostFacts, finding: Finding) -> Finding:
+def _add_port_holder(host: HostFacts, finding: Finding) -> Finding:
     ports = [int(port) for port in re.findall(r":(\d+)(?: failed|: bind)", finding.evidence)]
     with suppress(RunbookError):
         for holder in listeners(host, ports):
@@ -205,7 +207,7 @@ def _with_holder(host: HostFacts, finding: Finding) -> Finding:
     return finding
 
 
-def _unwell(cluster: ClusterReading) -> list[MarathonApp]:
+def _list_incomplete_apps(cluster: ClusterReading) -> list[MarathonApp]:
     if not cluster.site.having("marathon"):
         return []
     return [app for app in map(MarathonApp.of, listed_apps(cluster)) if not is_rolled_out(app)]
@@ -220,28 +222,28 @@ def _is_failing(cluster: ClusterReading, app: MarathonApp) -> bool:
     return diagnose.failure_since(app, since) is not None
 
 
-def _name(cluster: ClusterReading, hostname: str) -> str:
+def _resolve_host_name(cluster: ClusterReading, hostname: str) -> str:
     return slave_hosts(cluster).get(hostname, hostname)
 
 
-def _url(cluster: ClusterReading) -> str:
+def _find_answering_url(cluster: ClusterReading) -> str:
     name = next(view.name for view in instance_views(cluster) if not view.problem)
     return instance_url(cluster.site, cluster.site.host(name))
 
 
-def _absent_slaves(cluster: ClusterReading) -> list[str]:
+def _list_absent_slaves(cluster: ClusterReading) -> list[str]:
     """Return the hosts whose slave takes no tasks; none if Mesos does not tell."""
     try:
-        active = {_name(cluster, slave.hostname) for slave in capacity(cluster).slaves if slave.active}
+        active = {_resolve_host_name(cluster, slave.hostname) for slave in capacity(cluster).slaves if slave.active}
     except RunbookError:
         return []
     return [host.name for host in cluster.site.having("mesos_slave") if host.name not in active]
 
 
-def _of_app(cluster: ClusterReading, app: MarathonApp, finding: Finding) -> Finding:
-    """Make the app the subject of a finding about a slave, and offer the rollback of its deployment if that is safe."""
+def _attribute_to_app(cluster: ClusterReading, app: MarathonApp, finding: Finding) -> Finding:
+    """Return the finding with the app as its subject, and with the command for a rollback if that is safe."""
     if finding.subject:
-        host = _name(cluster, finding.subject)
+        host = _resolve_host_name(cluster, finding.subject)
         finding = replace(finding, evidence=f"{host}: {finding.evidence}", involves=(host, *finding.involves))
     finding = replace(finding, subject=app.id)
     is_transient = finding.id in (diagnose.STAGING.id, waiting.NO_OFFER.id, task_failures.LOST.id)
@@ -252,7 +254,7 @@ def _of_app(cluster: ClusterReading, app: MarathonApp, finding: Finding) -> Find
     return finding
 
 
-def _merged(findings: Iterable[Finding]) -> Iterator[Finding]:
+def _merge_by_cause(findings: Iterable[Finding]) -> Iterator[Finding]:
     """Yield one finding for each cause, which involves the hosts of all its tasks."""
     by_cause: dict[str, list[Finding]] = {}
     for finding in findings:

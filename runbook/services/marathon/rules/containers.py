@@ -58,7 +58,7 @@ SUSPENDED = KnownCause(
 @host_rule(Area.APPS, "orphaned containers", ORPHAN, foresees=True)
 def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the containers of Mesos whose task the leader does not list, in any framework."""
-    containers = _containers(host)
+    containers = _list_task_containers(host)
     if not containers:
         return
     state, names = leader_state(cluster), slave_hosts(cluster)
@@ -70,7 +70,7 @@ def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         task = known.get(task_id)
         if task and (task.is_live or cluster.time - (task.ended or 0.0) < SETTLED):
             continue
-        if _started(container) >= cluster.time:
+        if _parse_start_time(container) >= cluster.time:
             continue
         is_of_this_slave = any(f"/slaves/{slave}/" in path for slave in slaves for path in container.mounts.values())
         if task is None and is_of_this_slave and TASK_ID not in container.environment:
@@ -85,7 +85,7 @@ def of_tasks(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     tasks = docker_tasks(cluster, host)
     if not tasks:
         return
-    containers = dict(_containers(host))
+    containers = dict(_list_task_containers(host))
     for task in tasks:
         container = containers.get(task.id)
         if container and container.inspected["State"].get("Paused"):
@@ -105,7 +105,7 @@ def suspended(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         by_task.setdefault((process.variables or {}).get(TASK_ID, ""), []).append(process.pid)
     if not by_task:
         return
-    for _, task in _tasks(cluster, host):
+    for _, task in _list_host_tasks(cluster, host):
         if pids := by_task.get(task.id):
             evidence = f"{host.name}: process {pids[0]} of {task.id} has the state T"
             yield SUSPENDED.finding(task.app, evidence, host=host.name, pids=pids)
@@ -113,10 +113,10 @@ def suspended(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 def docker_tasks(cluster: ClusterReading, host: HostFacts) -> list[MarathonTask]:
     """Return the running tasks of a host that should have a container. Raises ServiceError."""
-    return [task for app, task in _tasks(cluster, host) if _is_docker(task.definition or app)]
+    return [task for app, task in _list_host_tasks(cluster, host) if _is_docker(task.definition or app)]
 
 
-def _tasks(cluster: ClusterReading, host: HostFacts) -> list[tuple[MarathonApp, MarathonTask]]:
+def _list_host_tasks(cluster: ClusterReading, host: HostFacts) -> list[tuple[MarathonApp, MarathonTask]]:
     if not cluster.site.having("marathon"):
         return []
     return tasks_by_host(cluster).get(host.name, [])
@@ -137,17 +137,17 @@ def _is_docker(app: MarathonApp) -> bool:
     return bool(app.image) and (app.raw.get("container") or {}).get("type", "DOCKER") == "DOCKER"
 
 
-def _containers(host: HostFacts) -> list[tuple[str, ContainerDetails]]:
+def _list_task_containers(host: HostFacts) -> list[tuple[str, ContainerDetails]]:
     """Return the running containers that Mesos has started, each with the id of its task."""
     listed = running_containers(host) or {}
     containers = host.existing(fact for row, fact in listed.items() if row.name.startswith(TASK_PREFIX))
-    return [(task, container) for container in containers if (task := _task_of(container))]
+    return [(task, container) for container in containers if (task := _find_task_id(container))]
 
 
-def _task_of(container: ContainerDetails) -> str:
+def _find_task_id(container: ContainerDetails) -> str:
     executors = re.findall(r"/executors/([^/]+)/runs/", " ".join(container.mounts.values()))
     return container.environment.get(TASK_ID) or next(iter(executors), "")
 
 
-def _started(container: ContainerDetails) -> float:
+def _parse_start_time(container: ContainerDetails) -> float:
     return datetime.fromisoformat(container.inspected["State"]["StartedAt"]).timestamp()

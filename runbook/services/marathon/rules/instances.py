@@ -130,11 +130,11 @@ def framework(cluster: ClusterReading) -> Iterator[Finding]:
             yield cause.finding("", line, involves=hosts, host=master.host.name, program=master.program)
 
 
-def _works(instance: MarathonDaemon) -> bool:
+def _is_serving(instance: MarathonDaemon) -> bool:
     return any(view.name == instance.host.name and serves(view) for view in instance_views(instance.cluster))
 
 
-RULES = (naming_flag_files(log_rule(MarathonDaemon, OF_MARATHON, works=_works), MarathonDaemon, flag_source),)
+RULES = (naming_flag_files(log_rule(MarathonDaemon, OF_MARATHON, works=_is_serving), MarathonDaemon, flag_source),)
 
 
 @host_rule(Area.MARATHON, "flags", OTHER_ZNODE, FOREIGN_IP, WRONG_NAME)

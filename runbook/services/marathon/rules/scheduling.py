@@ -1,4 +1,4 @@
-"""Capacity without the largest slave, tasks that fail again and again, and tasks that are counted in vain."""
+"""Rules for scheduling: too little spare capacity, tasks that fail repeatedly, and tasks on absent slaves."""
 
 from __future__ import annotations
 
@@ -70,27 +70,33 @@ def spare_capacity(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
         for role in sorted(used):
             rest, lost = account.after_worst_loss(resource, role, used)
             what = unit if role == "*" else f"{unit} for role {role}"
-            yield from _fits(what, used[role], rest, lost.hostname, limits)
-    yield from _ports(account.slaves, limits)
+            yield from _judge_spare_amount(what, used[role], rest, lost.hostname, limits)
+    yield from _judge_port_ranges(account.slaves, limits)
 
 
-def _ports(slaves: Collection[SlaveRecord], limits: Thresholds) -> Iterator[Finding | Gauge]:
+def _judge_port_ranges(slaves: Collection[SlaveRecord], limits: Thresholds) -> Iterator[Finding | Gauge]:
+    """Yield whether the used ports of each range would fit after the loss of one slave."""
     for begin, end in sorted({span for slave in slaves for span in slave.resources.ports.spans}):
         lost, *rest = (slave for slave in slaves if (begin, end) in slave.resources.ports.spans)
         used = sum(begin <= port <= end for slave in (lost, *rest) for port in slave.used_resources.ports)
-        yield from _fits(f"ports {begin}-{end}", used, len(rest) * (end - begin + 1), lost.hostname, limits)
+        yield from _judge_spare_amount(
+            f"ports {begin}-{end}", used, len(rest) * (end - begin + 1), lost.hostname, limits
+        )
 
 
-def _fits(what: str, used: float, rest: float, lost: str, limits: Thresholds) -> Iterator[Finding | Gauge]:
+def _judge_spare_amount(
+    resource: str, used: float, remaining: float, lost: str, limits: Thresholds
+) -> Iterator[Finding | Gauge]:
+    """Yield a gauge of the `used` amount, and a warning if too little is left without the slave `lost`."""
     if not used:
         return
-    percent = used / rest * 100 if rest > 0 else float("inf")
+    percent = used / remaining * 100 if remaining > 0 else float("inf")
     severity = Severity.WARNING if percent > limits.capacity_percent else Severity.OK
-    in_use, left = readable(used), readable(max(rest, 0.0))
-    evidence = f"{in_use} {what} in use, {left} without {lost}"
+    in_use, left = readable(used), readable(max(remaining, 0.0))
+    evidence = f"{in_use} {resource} in use, {left} without {lost}"
     if severity is Severity.WARNING:
         yield TOO_FULL.finding("", evidence)
-    yield Gauge("one slave lost", what, f"{in_use} of {left}", share_of(percent, limits.capacity_percent), severity)
+    yield Gauge("one slave lost", resource, f"{in_use} of {left}", share_of(percent, limits.capacity_percent), severity)
 
 
 @cluster_rule(Area.APPS, "room for each task", CROWDED_OUT, foresees=True)
@@ -99,7 +105,7 @@ def crowded_out(cluster: ClusterReading) -> Iterator[Finding]:
     if cluster.limits.capacity_percent > 100:  # a higher limit accepts that tasks wait
         return
     account = ClusterCapacity(slave for slave in leader_state(cluster).slaves if slave.active)
-    apps, names = _apps(cluster), slave_hosts(cluster)
+    apps, names = _list_apps(cluster), slave_hosts(cluster)
     by_size = sorted(apps, key=lambda app: app.resources.mem)
     largest = {task.slave_id: app.resources.mem for app in by_size for task in app.instance_tasks}
     slaves = sorted(account.slaves, key=lambda slave: largest.get(slave.id, 0.0), reverse=True)
@@ -129,7 +135,7 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
     excused = _find_ended_by_runbook(cluster, [task for tasks in frequent for task in tasks])
     remaining = ([task for task in tasks if task not in excused] for tasks in frequent)
     repeated = [tasks for tasks in remaining if tasks and len(tasks) >= limits.task_failures]
-    apps = {app.id: app for app in _apps(cluster)} if repeated else {}
+    apps = {app.id: app for app in _list_apps(cluster)} if repeated else {}
     for position, tasks in enumerate(sorted(repeated, key=len, reverse=True)):
         last = tasks[-1]
         evidence = f"{plural(len(tasks), 'failed task')} within {limits.task_hours:g} h, most recently"
@@ -145,7 +151,7 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 def _find_ended_by_runbook(cluster: ClusterReading, tasks: Collection[TaskRecord]) -> list[TaskRecord]:
-    """Return those of some ended tasks that the runbook has ended, by the notes on their host."""
+    """Return those of the ended `tasks` that the runbook killed, according to the state files on their hosts."""
     if not tasks or not cluster.site.having("mesos_slave"):
         return []
     names, known = slave_hosts(cluster), {host.name for host in cluster.site.hosts}
@@ -171,7 +177,7 @@ def _is_marathon(cluster: ClusterReading, framework_id: str) -> bool:
     return any(view.framework_id == framework_id for view in views)
 
 
-def _apps(cluster: ClusterReading) -> list[MarathonApp]:
+def _list_apps(cluster: ClusterReading) -> list[MarathonApp]:
     if not cluster.site.having("marathon"):
         return []
     return sorted(map(MarathonApp.of, listed_apps(cluster)), key=lambda app: app.id)

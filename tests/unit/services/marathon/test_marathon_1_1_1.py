@@ -16,7 +16,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
-from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp, _progress_of
+from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp, _fetch_progress
 from runbook.services.marathon.apps.diagnose import STUCK, explain, explain_app
 from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import AppChange, Marathon
@@ -152,7 +152,7 @@ def test_a_restart_whose_deployment_is_not_listed_yet_is_not_done(cluster: Clust
     site, fake = cluster
     fake.put(WEB)
     with Marathon.of(site) as marathon:
-        progress = _progress_of(marathon, AppChange("/web", "changed", "d1", LATER, restarts=True))
+        progress = _fetch_progress(marathon, AppChange("/web", "changed", "d1", LATER, restarts=True))
     assert (progress.done, progress.old) == (False, 2)
 
 

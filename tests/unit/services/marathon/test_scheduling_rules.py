@@ -34,7 +34,7 @@ from runbook.services.marathon.apps.drill_kills import KILLS, RESTARTED
 from runbook.services.marathon.apps.stranded import STRANDED
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.daemon import restore_guard
-from runbook.services.marathon.daemon.checks import Instances, MarathonMember, _misled
+from runbook.services.marathon.daemon.checks import Instances, MarathonMember, _find_misled_standbys
 from runbook.services.marathon.rules import apps as app_rules
 from runbook.services.marathon.rules import containers, instances, scheduling
 from runbook.services.marathon.rules.daemon import MarathonDaemon
@@ -419,8 +419,8 @@ def test_chapter_4_corrects_the_names_that_the_rule_reports(
         MarathonMember(znode="member_1", sequence=1, address="m1:8080"),
         MarathonMember(znode="member_2", sequence=2, address="node2:8080"),
     )
-    assert list(_misled(SITE, views, members, renamable=["node2"])) == []
-    asked = Instances(views, members, misled=tuple(_misled(SITE, views, members, renamable=["node1"])))
+    assert list(_find_misled_standbys(SITE, views, members, renamable=["node2"])) == []
+    asked = Instances(views, members, misled=tuple(_find_misled_standbys(SITE, views, members, renamable=["node1"])))
     assert (asked.is_back("node2").holds, asked.can_spare("node1").holds) == (is_wrong, is_wrong)
 
 
