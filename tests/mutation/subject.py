@@ -9,8 +9,8 @@ ARITHMETIC = (
     "services/zookeeper/config.py is_quorum",
     "services/zookeeper/data_first.py _is_quorum",
     "services/zookeeper/running.py refuse_split _refuse_unread",
-    "services/mesos/master/checks.py is_one_step _can_restart _others_keep_quorum can_stop _replicas_besides "
-    "_can_start _fits can_spare_silent",
+    "services/mesos/master/checks.py is_one_step _check_restart _check_remaining_quorum can_stop _count_other_voters "
+    "_check_start _check_master_count can_spare_silent",
     "operations/drain/quorums.py can_do_without",
     "operations/members/transition.py _unsafe_ensemble _unsafe_masters",
     "site/schema.py quorum",
@@ -23,7 +23,7 @@ AREAS = {
         "services/zookeeper/checks.py Ensemble presence -table -_build_outcome",
         "services/zookeeper/guard.py",
         "services/zookeeper/data_first.py",
-        "services/mesos/master/checks.py MasterEnsemble catching_up _may_be_copying -table -_frame",
+        "services/mesos/master/checks.py MasterEnsemble catching_up _may_be_copying -table -_tabulate_masters",
         "services/mesos/master/guards.py",
         "services/marathon/daemon/checks.py can_spare is_back order",
         "operations/members/masters.py",

@@ -50,7 +50,11 @@ def _unguarded_deployment(patch: pytest.MonkeyPatch) -> None:
 
 
 def _limit_of_the_parameters(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(MasterEnsemble, "_can_start", lambda masters, host: masters._fits(host, masters.quorum, "is stopped"))
+    patch.setattr(
+        MasterEnsemble,
+        "_check_start",
+        lambda masters, host: masters._check_master_count(host, masters.quorum, "is stopped"),
+    )
 
 
 def _range_by_numbers(patch: pytest.MonkeyPatch) -> None:

@@ -83,7 +83,7 @@ def no_tcp_to_foreign_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def only_loopback_hosts_explain_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """Treat hosts and masters at made-up addresses as silent, and keep no machine's report for the next test."""
-    report, state = addresses._read_machine_report, host_names._registered_slaves
+    report, state = addresses._read_machine_report, host_names._fetch_registered_slaves
 
     def local_report(resolver: str, login: Login, names: tuple[str, ...]) -> object:
         return report(resolver, login, names) if is_relative(login.address) else None
@@ -94,7 +94,7 @@ def only_loopback_hosts_explain_names(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(addresses, "_read_machine_report", local_report)
     monkeypatch.setattr(addresses, "_machines", {})
     monkeypatch.setattr(addresses, "_silent_until", {})
-    monkeypatch.setattr(host_names, "_registered_slaves", local_state)
+    monkeypatch.setattr(host_names, "_fetch_registered_slaves", local_state)
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -1,4 +1,4 @@
-"""Mesos, chapters 2 and 3 of the document. Begin with `master.chapter` or `slave.chapter`.
+"""Mesos, chapters 2 and 3 of the 2016 guide. Begin with `master.chapter` or `slave.chapter`.
 
 `master` and `slave` set up and change one daemon each. `rules` explain why one does not work. The rest is shared:
 
@@ -8,5 +8,5 @@
   finds the leader; `host_slaves` and `host_names` match slaves with the hosts of the site.
 
 Mesos 1.0 renamed slaves to agents in its flags and logs, but not in the JSON state and the paths used here. The runbook
-keeps the name that the document uses.
+keeps the name that the 2016 guide uses.
 """

@@ -69,7 +69,7 @@ class MesosChapter(Chapter):
         ]
         return with_reverted(self.site, members, flag_source(self.program).role, settings)
 
-    def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
+    def _install_or_upgrade(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
         if upgrades_daemons(review_route(self.hosts(), role), role):
             return upgrade()
@@ -79,10 +79,10 @@ class MesosChapter(Chapter):
             lambda host: steps.install(self.site.on(host), order), name=f"{command} {self.site.mesos.package}"
         )
 
-    def _versions(self) -> Table:
-        """Return the installed versions, and record them."""
+    def _tabulate_versions(self) -> Table:
+        """Return a table of the installed versions on each host, and write them to the record."""
         package, rows = self.site.mesos.package, []
-        for host, row in self.members.examine(self._installed).items():
+        for host, row in self.members.examine(self._read_versions).items():
             installed, version, units = (f"unknown: {row}", "", "") if isinstance(row, Unknown) else row
             rows.append((host, installed, version, units))
             if version and not version.startswith("unknown"):
@@ -90,7 +90,7 @@ class MesosChapter(Chapter):
         columns = ["host", f"package {package}", f"{self.program} --version", "started at boot"]
         return Table(pd.DataFrame(rows, columns=columns), "installed", states=(columns[1],))
 
-    def _installed(self, host: HostFacts) -> tuple[str, str, str]:
+    def _read_versions(self, host: HostFacts) -> tuple[str, str, str]:
         """Return the versions of the package and of the program, and the units that start at boot."""
         installed, program = InstalledPackage(self.site.mesos.package), ProgramVersion(self.program)
         host.load([installed, program, *map(Unit, steps.ROLES)])

@@ -35,15 +35,15 @@ State = Mapping[str, Any]
 
 def master_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the master on a host."""
-    return f"{_scheme(site)}://{host.address}:{site.on(host).mesos.master.port}"
+    return f"{_choose_scheme(site)}://{host.address}:{site.on(host).mesos.master.port}"
 
 
 def slave_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the slave on a host."""
-    return f"{_scheme(site)}://{host.address}:{site.on(host).mesos.slave.port}"
+    return f"{_choose_scheme(site)}://{host.address}:{site.on(host).mesos.slave.port}"
 
 
-def _scheme(site: Site) -> str:
+def _choose_scheme(site: Site) -> str:
     return "https" if site.mesos.https else "http"
 
 
@@ -98,11 +98,11 @@ class MesosMaster(_Daemon):
 
         Metrics without a value are missing, such as the registrar timings of a standby.
         """
-        return _object(self.endpoint.get("/metrics/snapshot"))
+        return _parse_object(self.endpoint.get("/metrics/snapshot"))
 
     def flags(self) -> dict[str, str]:
         """Return the flags that the master runs with, by name."""
-        flags: dict[str, str] = _object(self.endpoint.get("/master/flags"), "flags")["flags"]
+        flags: dict[str, str] = _parse_object(self.endpoint.get("/master/flags"), "flags")["flags"]
         return flags
 
     def weights(self) -> dict[str, float]:
@@ -118,9 +118,10 @@ class MesosMaster(_Daemon):
 
     def state(self) -> State:
         """Return the same as `cluster`, as JSON with all fields."""
-        return _object(self._ask_leader()[0])
+        return _parse_object(self._ask_leader()[0])
 
     def _ask_leader(self) -> tuple[Answer, ClusterState]:
+        """Return the answer to `/master/state` and its decoded state. Raises NoLeader unless a leader gave it."""
         try:
             answer = self.endpoint.get("/master/state", elsewhere=True)
         except NotReady as error:
@@ -141,13 +142,13 @@ class MesosMaster(_Daemon):
         The result is empty for a master without maintenance (before 0.25).
         """
         answer = self.endpoint.get("/master/maintenance/status", expect={200, 404})
-        machines = _object(answer).get("draining_machines", ()) if answer.status == 200 else ()
+        machines = _parse_object(answer).get("draining_machines", ()) if answer.status == 200 else ()
         return frozenset(value for machine in machines for value in machine["id"].values())
 
     def down(self) -> frozenset[str]:
         """Return the hostnames and IP addresses of the machines that are down for maintenance."""
         answer = self.endpoint.get("/master/maintenance/status", expect={200, 404})
-        machines = _object(answer).get("down_machines", ()) if answer.status == 200 else ()
+        machines = _parse_object(answer).get("down_machines", ()) if answer.status == 200 else ()
         return frozenset(value for machine in machines for value in machine.values())
 
     def view(self) -> MasterView:
@@ -157,18 +158,18 @@ class MesosMaster(_Daemon):
             answer = self.endpoint.get("/master/state", expect={200, 307})
         except NotReady as error:
             if _means_no_leader(error):
-                return self._standby(metrics, leader=None)
+                return self._fetch_standby_view(metrics, leader=None)
             raise
         if answer.status == 307:
-            return self._standby(metrics, leader=_redirect_address(answer))
-        return MasterView.of(_object(answer, "pid", "version"), metrics)
+            return self._fetch_standby_view(metrics, leader=_parse_redirect(answer))
+        return MasterView.of(_parse_object(answer, "pid", "version"), metrics)
 
-    def _standby(self, metrics: Mapping[str, float], leader: str | None) -> MasterView:
+    def _fetch_standby_view(self, metrics: Mapping[str, float], leader: str | None) -> MasterView:
         """Return the view of a standby that does not report its state (1.0 and later)."""
         quorum = self.flags().get("quorum")
         return MasterView(
             address=self.address,
-            version=str(_object(self.endpoint.get("/version"), "version")["version"]),
+            version=str(_parse_object(self.endpoint.get("/version"), "version")["version"]),
             leader=leader,
             elected=None,
             quorum=None if quorum is None else int(quorum),
@@ -185,7 +186,7 @@ class MesosMaster(_Daemon):
 
         Up to Mesos 1.10, a master that knows no leader names itself.
         """
-        return _redirect_address(self.endpoint.get("/master/redirect", expect={307}))
+        return _parse_redirect(self.endpoint.get("/master/redirect", expect={307}))
 
 
 class Masters(HttpClient):
@@ -258,7 +259,7 @@ class MesosSlave(_Daemon):
 
     def state(self) -> State:
         """Return `/slave(1)/state`. Raises `NotReady` while the slave recovers (503)."""
-        return _object(self.endpoint.get("/slave(1)/state"), "pid", "flags", "resources")
+        return _parse_object(self.endpoint.get("/slave(1)/state"), "pid", "flags", "resources")
 
 
 _WAIT_FOR_LEADER = "wait about 10 s for an election; then check that ZooKeeper and a quorum of the masters run"
@@ -268,13 +269,13 @@ def _means_no_leader(error: NotReady) -> bool:
     return isinstance(error.answer, Answer) and "leader" in error.answer.text.lower()
 
 
-def _redirect_address(answer: Answer) -> str:
+def _parse_redirect(answer: Answer) -> str:
     """Return the `host:port` to which an answer redirects."""
     parts = urlsplit(urljoin(answer.url, answer.headers.get("location", "")))
     return f"{parts.hostname}:{parts.port or 80}"
 
 
-def _object(answer: Answer, *keys: str) -> dict[str, Any]:
+def _parse_object(answer: Answer, *keys: str) -> dict[str, Any]:
     """Return the JSON object of an answer; raise `UnexpectedAnswer` if it lacks one of the keys."""
     content = answer.json()
     if not isinstance(content, dict) or not content.keys() >= set(keys):

@@ -67,18 +67,18 @@ class MasterRecord:
             hostname = address.get("hostname", "")
             return cls(int(node[-10:]), f"{ip}:{int(address['port'])}", f"{hostname}:{address['port']}")
         except (ValueError, KeyError, TypeError, AttributeError, struct.error) as error:
-            raise _unexpected(node, f"the info of a master ({error})") from error
+            raise _build_znode_error(node, f"the info of a master ({error})") from error
 
 
-def _replica_address(node: str, data: bytes) -> str:
+def _parse_replica_address(node: str, data: bytes) -> str:
     """Return the `ip:port` in the data of a child of `log_replicas`."""
     pid, at, address = data.decode(errors="replace").partition("@")
     if not at or not pid.startswith("log-replica("):
-        raise _unexpected(f"log_replicas/{node}", f"a log replica: {data[:100]!r}")
+        raise _build_znode_error(f"log_replicas/{node}", f"a log replica: {data[:100]!r}")
     return address
 
 
-def _unexpected(node: str, expected: str) -> UnexpectedAnswer:
+def _build_znode_error(node: str, expected: str) -> UnexpectedAnswer:
     hint = "check that the zk path is that of the Mesos masters"
     return UnexpectedAnswer(f"the znode {node} does not contain {expected}", hint)
 
@@ -106,7 +106,9 @@ class Election:
         """
         return cls(
             tuple(MasterRecord.parse(node, masters[node]) for node in sorted(masters) if _MASTER.fullmatch(node)),
-            tuple(_replica_address(node, replicas[node]) for node in sorted(replicas) if _REPLICA.fullmatch(node)),
+            tuple(
+                _parse_replica_address(node, replicas[node]) for node in sorted(replicas) if _REPLICA.fullmatch(node)
+            ),
         )
 
 

@@ -124,17 +124,19 @@ def master_flags(site: Site, host: HostParameters) -> dict[str, str]:
     flags |= {"zk": site.mesos_zk, "work_dir": master.work_dir, "log_dir": master.log_dir}
     if site.mesos.cluster:
         flags["cluster"] = site.mesos.cluster
-    return _with_found(flags, site, host, "mesos_master") | _reported(site, host, MASTER)
+    return _merge_found_flags(flags, site, host, "mesos_master") | _select_comparable_flags(site, host, MASTER)
 
 
-def _with_found(flags: Mapping[str, str | None], site: Site, host: HostParameters, role: DaemonRole) -> dict[str, str]:
-    """Return the flags that are set, with the values that the daemon keeps as found."""
+def _merge_found_flags(
+    flags: Mapping[str, str | None], site: Site, host: HostParameters, role: DaemonRole
+) -> dict[str, str]:
+    """Return `flags`, overridden by the host's `as_found` values, without those that are None."""
     merged = {**flags, **found_flags(site, host.name, role)}
     return {name: value for name, value in merged.items() if value is not None}
 
 
-def _reported(site: Site, host: HostParameters, program: str) -> dict[str, str]:
-    """Return the declared flags that a daemon reports as they were given. It reads those that name a file."""
+def _select_comparable_flags(site: Site, host: HostParameters, program: str) -> dict[str, str]:
+    """Return the declared flags that a daemon reports unchanged: no variables, secrets or `file://` values."""
     return {
         name: setting.value
         for name, setting in declared_settings(flag_source(program, site), site, host).items()
@@ -145,7 +147,7 @@ def _reported(site: Site, host: HostParameters, program: str) -> dict[str, str]:
 def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, str | None]:
     """Return the desired content of each file of the slave's flags, by file name; None if it must not exist.
 
-    The document sets ip, hostname and resources. Other flags are needed too: without `containerizers`, no Docker task
+    The 2016 guide sets ip, hostname and resources. Other flags are needed too: without `containerizers`, no Docker task
     runs (chapters 5 and 6); without a longer `executor_registration_timeout`, a task fails if pulling its image takes a
     minute; and the default work_dir is below /tmp. `docker`: whether Docker is installed on the host. Without Docker, a
     slave with the containerizer `docker` does not start.
@@ -179,7 +181,7 @@ def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
     site = site.on(host)
     flags = slave_flags(site, host, docker=True) | {"master": site.mesos_zk, "log_dir": site.mesos.master.log_dir}
     del flags["containerizers"]
-    return _with_found(flags, site, host, "mesos_slave") | _reported(site, host, SLAVE)
+    return _merge_found_flags(flags, site, host, "mesos_slave") | _select_comparable_flags(site, host, SLAVE)
 
 
 # differences
@@ -207,7 +209,7 @@ def slave_warnings(flags: Mapping[str, str], *, ports: PortRanges, open_ports: P
     """Yield a warning with a hint for each setting of a slave that will cause a failure.
 
     `flags`: the flags of the slave, by name. `ports`: the ports that it offers. `open_ports`: the ports that the
-    firewall of the site accepts. Sources: Mesos' 'Docker Containerizer', and the document's 3.3.
+    firewall of the site accepts. Sources: Mesos' 'Docker Containerizer', and the 2016 guide's 3.3.
     """
     timeout = flags.get("executor_registration_timeout", "1mins")
     if not runs_docker(flags.get("containerizers")):
@@ -313,18 +315,19 @@ class ListFlag(FactStep):
         present = host.value(FileText(self.path))
         if present is None or present.kind != "directory":
             return self._file.plan_on(host, pending)
-        return self._plan_directory(self._entries_on(host))
+        return self._plan_directory(self._read_entries(host))
 
     def list_values(self, host: HostFacts) -> Sequence[str]:
         return self._file.list_values(host)
 
-    def _entries_on(self, host: HostFacts) -> dict[str, bytes]:
+    def _read_entries(self, host: HostFacts) -> dict[str, bytes]:
         """Return the content of each file that the start script takes for an entry, by name."""
         entries = [file for file in host.need(FileTree(self.path)) if file.path == f"{self.path}/{file.name}"]
         files = [file for file in entries if file.kind == "file" and file.size and not file.name.startswith(".")]
         return {file.name: file.data for file in files}
 
     def _plan_directory(self, current: Mapping[str, bytes]) -> Change | None:
+        """Return the change that gives the directory the desired entries, or None. `current`: its files by name."""
         desired = self._entries
         diff = ""
         actions = []
@@ -344,6 +347,7 @@ class ListFlag(FactStep):
         return [f"{self.path}/{action.split(' ', 1)[1]}" for action in change.actions] or [self.path]
 
     def script(self, change: Change) -> str:
+        """Return the sh text that writes the file, or that writes and removes the entries of the directory."""
         if not change.actions:
             return self._file.script(change)
         script, unwanted, desired = "set -e\n", [], self._entries

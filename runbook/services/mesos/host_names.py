@@ -1,4 +1,4 @@
-"""Which host of a site is meant by a name or an address that Mesos or Marathon reports.
+"""Map the names and addresses that Mesos or Marathon reports to the hosts of a site.
 
 A task carries the `--hostname` of its slave, which may be any text. The slave's `pid` has the address where it listens.
 """
@@ -54,24 +54,26 @@ class _HostNames(Mapping[str, str]):
     @cached_property
     def _slaves(self) -> list[tuple[str, str]]:
         """The host name and the IP address of each registered slave."""
-        slaves = _registered_slaves(self._site) if self._state is None else self._state.slaves
+        slaves = _fetch_registered_slaves(self._site) if self._state is None else self._state.slaves
         return [(normal(slave.hostname), slave.address) for slave in slaves]
 
     @cached_property
     def _registered(self) -> dict[str, str]:
-        return self._of_slaves(self._declared)
+        """The hosts by the spellings of their slaves, as far as the parameters identify them."""
+        return self._map_slaves_to_hosts(self._declared)
 
     @cached_property
     def _reported(self) -> dict[str, str]:
+        """The remaining hosts by the spellings that they report themselves. This contacts them."""
         matched = set(self._registered.values())
         hosts = [host for host in self._site.having("mesos_slave") if host.name not in matched]
         machines = zip(hosts, run_concurrently(machine_of, hosts), strict=True)
         names = owners((spelling, host.name) for host, machine in machines if machine for spelling in machine.spellings)
-        names |= self._of_slaves(names | self._declared)
+        names |= self._map_slaves_to_hosts(names | self._declared)
         return {spelling: name for spelling, name in names.items() if name}
 
-    def _of_slaves(self, known: Mapping[str, str]) -> dict[str, str]:
-        """Return the host for both spellings of each slave; empty if it is unknown or ambiguous."""
+    def _map_slaves_to_hosts(self, known: Mapping[str, str]) -> dict[str, str]:
+        """Return the host of each slave's hostname and IP, by the names in `known`; empty if unknown or ambiguous."""
         claims = [
             (spelling, known.get(ip) or self._declared.get(hostname, ""))
             for hostname, ip in self._slaves
@@ -80,7 +82,8 @@ class _HostNames(Mapping[str, str]):
         return {spelling: "" for spelling, _ in claims} | owners(claims)
 
 
-def _registered_slaves(site: Site) -> list[SlaveRecord]:
+def _fetch_registered_slaves(site: Site) -> list[SlaveRecord]:
+    """Return the slaves that the leading master lists; none if it cannot be asked."""
     if not site.having("mesos_master"):
         return []
     try:

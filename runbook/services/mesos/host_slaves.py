@@ -1,4 +1,4 @@
-"""Which of the leader's slaves is that of a host. `status`, `verify`, the rules and the board all choose it here."""
+"""Match the leader's slaves with the hosts of a site, for `status`, `verify`, the rules and the board."""
 
 from __future__ import annotations
 

@@ -27,11 +27,11 @@ ELECTION: Milestones = {
     "is elected": re.compile(r"(Elected as the leading master)"),
     "has the registry": re.compile(r"(Recovered \d+ (?:slaves|agents) from the [Rr]egistry)"),
 }
-"""Messages in the log of a master after its start (document 2.2.7). The last two appear only on the leader."""
+"""Messages in the log of a master after its start (2016 guide, 2.2.7). The last two appear only on the leader."""
 
 REGISTRATION: Milestones = {
     "recovered": re.compile(r"\] (Finished recovery)"),
     "knows the leader": re.compile(r"New master detected at (\S+)"),
     "is registered": re.compile(r"(?:Registered|Re-registered) with master (\S+?)(?:;|$)"),
 }
-"""Messages in the log of a slave after its start (document 3.2)."""
+"""Messages in the log of a slave after its start (2016 guide, 3.2)."""

@@ -167,18 +167,18 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def in_docker(self) -> bool:
         """Whether it runs in a Docker container."""
-        return _parsed(self.container).get("type") == "DOCKER"
+        return _decode_field(self.container).get("type") == "DOCKER"
 
     @property
     def data(self) -> tuple[str, ...]:
         """What it writes outside its sandbox, as `host_data` describes it."""
-        return host_data({"container": _parsed(self.container)})
+        return host_data({"container": _decode_field(self.container)})
 
     @property
     def addresses(self) -> Iterator[str]:
         """The IP addresses that it reported. A task on the host's network reports that of the host."""
         for update in self.statuses:
-            for network in _parsed(update.container_status).get("network_infos") or ():
+            for network in _decode_field(update.container_status).get("network_infos") or ():
                 entries = network.get("ip_addresses") or (network,)
                 yield from (entry["ip_address"] for entry in entries if entry.get("ip_address"))
 
@@ -234,7 +234,7 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         """Return a parsed answer of `/master/state`, or a part of one, as this type. Raises msgspec.ValidationError."""
         if isinstance(state, ClusterState):
             return state
-        return _decoder.decode(msgspec.json.encode({"pid": "", "slaves": [], "frameworks": []} | _plain(state)))
+        return _decoder.decode(msgspec.json.encode({"pid": "", "slaves": [], "frameworks": []} | _sanitize_json(state)))
 
     @cached_property
     def tasks(self) -> Sequence[TaskRecord]:
@@ -278,7 +278,7 @@ def decode_state(answer: Answer) -> ClusterState:
         try:
             return _decoder.decode(answer.body)
         except (msgspec.DecodeError, UnicodeError):  # the slow way is rarely needed
-            return _decoder.decode(msgspec.json.encode(_plain(answer.json())))
+            return _decoder.decode(msgspec.json.encode(_sanitize_json(answer.json())))
     except msgspec.MsgspecError as error:
         raise UnexpectedAnswer(
             f"{answer.url} does not answer as Mesos does: {error}",
@@ -287,18 +287,20 @@ def decode_state(answer: Answer) -> ClusterState:
         ) from error
 
 
-def _plain(content: Any) -> Any:
+def _sanitize_json(content: Any) -> Any:
     """Return JSON without what the decoder refuses: nulls, infinite numbers, and halves of surrogate pairs."""
     if isinstance(content, Mapping):
-        return {_plain(key): plain for key, value in content.items() if (plain := _plain(value)) is not None}
+        return {
+            _sanitize_json(key): plain for key, value in content.items() if (plain := _sanitize_json(value)) is not None
+        }
     if isinstance(content, list | tuple):
-        return [_plain(item) for item in content if item is not None]
+        return [_sanitize_json(item) for item in content if item is not None]
     if isinstance(content, str):
         return content.encode(errors="replace").decode()
     return None if isinstance(content, float) and not math.isfinite(content) else content
 
 
-def _parsed(field: msgspec.Raw) -> Mapping[str, Any]:
+def _decode_field(field: msgspec.Raw) -> Mapping[str, Any]:
     return msgspec.json.decode(field) or {}
 
 

@@ -1,4 +1,4 @@
-"""What `status` and the rules ask Mesos, once for each reading."""
+"""The requests that `status` and the rules send to Mesos. Each is sent once per reading of the cluster."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def master_views(cluster: ClusterReading) -> dict[str, MasterView | RunbookError
 
 @question
 def leader_state(cluster: ClusterReading) -> ClusterState:
-    """Return the state of the leading master. No master is awaited that was silent. Raises ServiceError."""
-    with _leader(cluster) as master:
+    """Return the state of the leading master, without waiting again for silent ones. Raises ServiceError."""
+    with _connect_to_leader(cluster) as master:
         return master.cluster()
 
 
@@ -46,7 +46,7 @@ def slave_hosts(cluster: ClusterReading) -> Mapping[str, str]:
 @question
 def machines_down(cluster: ClusterReading) -> frozenset[str]:
     """Return the hostnames and IP addresses of the machines that are down for maintenance. Raises ServiceError."""
-    with _leader(cluster) as master:
+    with _connect_to_leader(cluster) as master:
         return master.down()
 
 
@@ -61,7 +61,7 @@ def leading(cluster: ClusterReading) -> list[str]:
     return [name for name, view in views if isinstance(view, MasterView) and view.elected and view.recovered]
 
 
-def _leader(cluster: ClusterReading) -> MesosMaster:
+def _connect_to_leader(cluster: ClusterReading) -> MesosMaster:
     if names := leading(cluster):
         return MesosMaster.of(cluster.site, cluster.site.host(names[0]))
     raise NoLeader("no leading master answers", "run `runbook status SITE`")

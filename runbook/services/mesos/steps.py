@@ -1,4 +1,4 @@
-"""The steps that the hosts of masters and of slaves have in common: they get the same package (document 2.1, 3.1).
+"""The steps that the hosts of masters and of slaves have in common: they get the same package (2016 guide, 2.1, 3.1).
 
 The order of the steps matters. Mesosphere's package ships with `quorum` 1 and a ZooKeeper on localhost, and its
 post-install script enables both services: a master that starts before it is configured leads alone. Nor can the

@@ -1,4 +1,4 @@
-"""What Mesos has started on a host, as the host shows it.
+"""Find the executors, tasks and containers of Mesos on a host, from its processes and from Docker.
 
 Executors and their tasks outlive a slave that has stopped or crashed (`KillMode=process` in its unit), and the leader's
 removal of that slave. So neither a closed port nor the state of the leader proves that they have ended.
@@ -104,8 +104,8 @@ class MesosWorkload:
     def read(cls, host: HostFacts) -> MesosWorkload:
         """Read a host. A Docker that does not answer is a `problem`. Raises FactUnknown for any other unknown fact."""
         host.load(WORKLOAD_FACTS)
-        processes = tuple(_processes(host))
-        containers, problem = _containers(host, processes)
+        processes = tuple(_find_processes(host))
+        containers, problem = _find_containers(host, processes)
         if host.need(ReaderId()) != 0:
             problem = "could not list the processes: only root can read the environment of all processes"
         return cls(containers, processes, problem)
@@ -172,7 +172,8 @@ def listings_of(executors: Sequence[RunningExecutor], *, is_share: bool = True) 
     return tuple(TaskListing(separator.join(described(executors)), tasks) for separator in (", ", "; "))
 
 
-def _processes(host: HostFacts) -> Iterator[MesosProcess]:
+def _find_processes(host: HostFacts) -> Iterator[MesosProcess]:
+    """Yield the processes of a host whose environment has MESOS_SLAVE_ID or MESOS_CONTAINER_NAME."""
     environments = host.need(Environments())
     for process in host.existing(map(Process, environments.matching("^MESOS_(SLAVE_ID|CONTAINER_NAME)="))):
         variables = environments.variables(process.pid)
@@ -187,8 +188,8 @@ def _processes(host: HostFacts) -> Iterator[MesosProcess]:
         )
 
 
-def _containers(host: HostFacts, processes: Sequence[MesosProcess]) -> tuple[tuple[MesosContainer, ...], str]:
-    """Return the containers of Mesos, and why there may be more."""
+def _find_containers(host: HostFacts, processes: Sequence[MesosProcess]) -> tuple[tuple[MesosContainer, ...], str]:
+    """Return the running containers of Mesos, and why the list may be incomplete; empty if it is complete."""
     answer = host[RunningContainers()]
     if isinstance(answer, Unknown):
         # The containers of a stopped Docker have ended, except those that still show as processes.
@@ -203,15 +204,16 @@ def _containers(host: HostFacts, processes: Sequence[MesosProcess]) -> tuple[tup
         details = host[InspectedContainer(row.id)]
         if isinstance(details, Missing):  # it has been removed since the list was made
             continue
-        containers.append(container := _container(row, details, processes))
+        containers.append(container := _identify_container(row, details, processes))
         if isinstance(details, Unknown) and not container.slave_id:
             problem = f"could not inspect the container {row.name}: {details}"
     return tuple(containers), problem
 
 
-def _container(
+def _identify_container(
     listed: ListedContainer, details: FactAnswer[ContainerDetails], processes: Sequence[MesosProcess]
 ) -> MesosContainer:
+    """Return a container with its slave, executor and data, from its name, its mounts and the `processes`."""
     match = _CONTAINER_NAME.fullmatch(listed.name)
     if match is None:
         return MesosContainer(listed.name, listed.image)

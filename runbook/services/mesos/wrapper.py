@@ -55,6 +55,7 @@ class MesosWrapper(FlagSource):
     )
 
     def assigned(self, host: HostFacts, launch: Launch) -> Iterator[ConfiguredFlag]:
+        """Yield the flags that the start script takes from variables, files and directories of entries."""
         variables = list(self.of_variables(launch))
         yield from variables
         last = {variable.name: variable.value for variable in variables}
@@ -76,10 +77,11 @@ class MesosWrapper(FlagSource):
         return self.variables.get(variable) if value else None
 
     def home(self, name: str, value: str | None) -> Edit:
+        """Return the edit that writes a flag to its usual file or variable."""
         variable = next((variable for variable, flag in self.variables.items() if flag == name), "")
         if name in self.znodes:
             return Edit(name, value, self.defaults[-1], variable, None)
-        if variable in ("PORT", "LOGS") or is_variable(name):  # as in the document
+        if variable in ("PORT", "LOGS") or is_variable(name):  # as in the 2016 guide
             return self.as_variable(name, value, COMMON if variable == "LOGS" else self.defaults[-1], variable)
         if value in ("true", "false") and name not in self.own:
             return Edit(name, value, f"{self.directory}/?{'' if value == 'true' else 'no-'}{name}")
@@ -100,21 +102,24 @@ class MesosWrapper(FlagSource):
     def switch(self, option: str) -> tuple[str, str]:
         return option.removeprefix("no-"), "false" if option.startswith("no-") else "true"
 
-    def _program(self, launch: Launch) -> str:
+    def _find_program(self, launch: Launch) -> str:
         start = launch.next_start
         is_named = start and launch.unit_files and re.fullmatch(rf"/.*/(?:{self.names})", start.arguments[0])
         return start.arguments[0] if start and is_named else self.unit
 
     def objection(self, host: HostFacts, launch: Launch, name: str, value: str) -> str:
-        """Ask `--help`. It precedes the checks of ranges, and in 1.x it hides errors: no objection proves nothing."""
+        """Return Mesos' error for a flag's value, from `--help`; empty if it prints none.
+
+        Empty proves nothing: `--help` precedes the checks of ranges, and hides errors in 1.x.
+        """
         if value.startswith(("file://", "/")):  # Mesos would quote the file, which may hold a secret
             return ""
-        usage = host.value(HelpText(self._program(launch), f"--{name}={value}")) or ""
+        usage = host.value(HelpText(self._find_program(launch), f"--{name}={value}")) or ""
         failure = re.search(r"Failed to load flag '\w+': (.+)", usage)
         return failure[1] if failure else ""
 
     def switches(self, host: HostFacts, launch: Launch) -> Mapping[str, bool] | None:
-        usage = host.value(HelpText(self._program(launch)))
+        usage = host.value(HelpText(self._find_program(launch)))
         if usage is None:
             return None
         return {switch or name: bool(switch) for switch, name in re.findall(r"--\[no-\](\w+)|--(\w+)=VALUE", usage)}
@@ -136,23 +141,23 @@ def same_value(flag: str, value: str | None, other: str | None) -> bool:
     value, other = without_digest(value or ""), without_digest(other or "")  # the steps on the host compare digests
     try:
         if flag == "resources":
-            return _with_ports(value) == _with_ports(other)
+            return _parse_with_default_ports(value) == _parse_with_default_ports(other)
         if flag in ("work_dir", "log_dir"):
             return value.strip().rstrip("/") == other.strip().rstrip("/")
         if flag == "attributes":
             return parse_attributes(value) == parse_attributes(other)
     except ValueError:
         return False
-    return value.split() == other.split() or (flag != "cluster" and _meaning(value) == _meaning(other))
+    return value.split() == other.split() or (flag != "cluster" and _normalize_value(value) == _normalize_value(other))
 
 
-def _with_ports(resources: str) -> Mapping[tuple[str, str], object]:
+def _parse_with_default_ports(resources: str) -> Mapping[tuple[str, str], object]:
     """Parse resources, and add the ports that Mesos offers if the flag names none. Raises ValueError."""
     parsed = parse_resources(resources)
     return parsed if "ports" in resources else parsed | parse_resources(DEFAULT_PORTS)
 
 
-def _meaning(text: str) -> object:
+def _normalize_value(text: str) -> object:
     """Return a duration in seconds, a size in bytes, and JSON or a number as its value."""
     amount = re.fullmatch(r"(\d+(?:\.\d+)?)([A-Za-z]+)", text.strip())
     for kind, units in enumerate((SECONDS, _BYTES)):

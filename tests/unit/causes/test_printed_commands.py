@@ -190,7 +190,7 @@ def test_an_apply_is_not_withheld_for_what_it_repairs(
     host = install_mesos(ModelHost(), "mesos-master", {"quorum": "1", "work_dir": "/w"})
     on_models(monkeypatch, lambda _: host)
     monkeypatch.setattr(UpgradeOrder, "_may_start", lambda *_: CheckOutcome(True, ""))
-    monkeypatch.setattr(MasterGuard, "_can_spare", lambda *_: spared)
+    monkeypatch.setattr(MasterGuard, "_check_can_spare", lambda *_: spared)
     with ModelCluster(SITE, {"node1": host}, derived=(refused_apply,), patience=None) as cluster:
         finding = MasterDaemon.unless_refused(cluster, APPLY, "node1", is_alone)
     if is_offered:

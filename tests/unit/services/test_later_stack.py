@@ -41,7 +41,7 @@ def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pyt
     monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, host.facts())})
     later = site(more="mesos: {version: 1.11.0-1.el7}")
     monkeypatch.setattr(MesosMasters, "members", Hosts(later, ()))
-    (step,) = MesosMasters(later)._by_host(lambda _, flags: [ForeignFlags(flags.source)])(later.hosts[0])
+    (step,) = MesosMasters(later)._bind_host_flags(lambda _, flags: [ForeignFlags(flags.source)])(later.hosts[0])
     assert step.plan(state) is None
 
 

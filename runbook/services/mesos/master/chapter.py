@@ -64,12 +64,12 @@ class MesosMasters(MesosChapter):
 
         Another version is an upgrade behind the gate `upgrade`: each master gets the package and restarts as in 2.2.6.
         """
-        return self._install("mesos_master", lambda: self._roll(upgrade=True))
+        return self._install_or_upgrade("mesos_master", lambda: self._roll_masters(upgrade=True))
 
     @section("2.1 versions", "Installed versions")
     def show_versions(self) -> Table:
         """Return the versions of the package and of mesos-master on each host, and which services start at boot."""
-        return self._versions()
+        return self._tabulate_versions()
 
     @section("2.2.3", "Quorum of {site.quorum}")
     def set_quorum(self) -> ApplyResult:
@@ -78,26 +78,28 @@ class MesosMasters(MesosChapter):
         If masters have already run with another quorum, the change needs the gate `change-quorum`. It fails if Mesos
         does not support it.
         """
-        return self._write("2.2.3", "quorum")
+        return self._write_section_flags("2.2.3", "quorum")
 
     @section("2.2.4", "IP and hostname of each master")
     def set_addresses(self) -> ApplyResult:
         """Set the ip and hostname of each master."""
-        return self._write("2.2.4", "ip and hostname")
+        return self._write_section_flags("2.2.4", "ip and hostname")
 
     @section("2.2.5", "Port and directories")
     def set_flags(self) -> ApplyResult:
         """Set the port, the address of ZooKeeper, and the directories of the masters."""
-        return self._write("2.2.5", "settings")
+        return self._write_section_flags("2.2.5", "settings")
 
-    def _write(self, number: str, name: str) -> ApplyResult:
+    def _write_section_flags(self, number: str, name: str) -> ApplyResult:
+        """Plan or write the flags of the section `number` on each master. No master is restarted."""
         settings = partial(steps.master_settings, self.site, names=steps.SECTIONS[number])
-        return self.members.apply(self._by_host(settings), name=name, read_by=self._daemon)
+        return self.members.apply(self._bind_host_flags(settings), name=name, read_by=self._build_daemon_steps)
 
-    def _daemon(self, host: HostParameters) -> list[Step]:
+    def _build_daemon_steps(self, host: HostParameters) -> list[Step]:
         return [steps.master_service(self.site, host=host)]
 
-    def _by_host(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
+    def _bind_host_flags(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
+        """Return a function that gives the steps of `settings` for a host and its current flags."""
         slave: dict[Role, FlagSource] = {"mesos_slave": flag_source(SLAVE, self.site)}
         return steps_by_host(flag_source(MASTER, self.site), self.members, settings, slave)
 
@@ -110,13 +112,14 @@ class MesosMasters(MesosChapter):
         before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
         Raises ApplyFailed or CheckFailed with the cause from the logs.
         """
-        return self._roll()
+        return self._roll_masters()
 
-    def _roll(self, upgrade: bool = False) -> ApplyResult:
-        start_steps = partial(self._start_steps, leaderless=self._stays_leaderless(), upgrade=upgrade)
+    def _roll_masters(self, upgrade: bool = False) -> ApplyResult:
+        """Start or restart the masters one at a time, the leader last; with `upgrade`, install the package first."""
+        start_steps = partial(self._build_start_steps, leaderless=self._stays_leaderless(), upgrade=upgrade)
         return self.members.rolling(
-            self._by_host(start_steps),
-            order=self._leader_last,
+            self._bind_host_flags(start_steps),
+            order=self._order_leader_last,
             until=self._has_replica_online,
             name="service mesos-master start",
             never_ran=partial(no_master_ran, self.members),
@@ -135,14 +138,14 @@ class MesosMasters(MesosChapter):
             display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
             return False
 
-    def _leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+    def _order_leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         """Return the hosts in the order of `MasterEnsemble.order`: the standbys come before the leader."""
         return MasterEnsemble.ask(self.site, self.members).order(hosts)
 
     def _has_replica_online(self, host: HostParameters) -> CheckOutcome:
         return MasterEnsemble.ask(self.site).is_back(host.name)
 
-    def _start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
+    def _build_start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
         """Return the steps of one master. Its `MasterGuard` allows a stop only while the others are a quorum."""
         site = self.site.on(host)
         configures = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
@@ -205,9 +208,10 @@ class MesosMasters(MesosChapter):
         masters = "every master"
         if any(host.read_only for host in self.members):
             masters += " that the runbook manages"
-        return self.check(f"the log of {masters} shows the election", self._election, deadline=150.0)
+        return self.check(f"the log of {masters} shows the election", self._check_election_logs, deadline=150.0)
 
-    def _election(self) -> CheckOutcome:
+    def _check_election_logs(self) -> CheckOutcome:
+        """Check that each managed master's log names the leader, and that one shows the registry's recovery."""
         if not (managed := self.members.managed()):
             return CheckOutcome.not_applicable("no master is selected")
         reached = logs.reached_milestones(managed, self._logs, self.program, ELECTION)
@@ -254,7 +258,7 @@ class MesosMasters(MesosChapter):
         """Return the CPUs, memory, disk and ports of all active slaves, summed from the state of the leader."""
         with masters_of(self.site) as masters:
             return if_available(
-                self.mode, lambda: _formatted(resources_table(masters.cluster()), "resources of the active slaves")
+                self.mode, lambda: _format_table(resources_table(masters.cluster()), "resources of the active slaves")
             )
 
     @section("2.3 metrics", "Metrics of the leader")
@@ -263,20 +267,20 @@ class MesosMasters(MesosChapter):
 
         def table() -> Table:
             leader = masters.leader()
-            return _formatted(metrics_table(leader.metrics()).dropna(subset="value"), f"metrics of {leader.name}")
+            return _format_table(metrics_table(leader.metrics()).dropna(subset="value"), f"metrics of {leader.name}")
 
         with masters_of(self.site) as masters:
             return if_available(self.mode, table)
 
 
-def _formatted(frame: pd.DataFrame, caption: str) -> Table:
+def _format_table(frame: pd.DataFrame, caption: str) -> Table:
     """Return `frame` as a table, with numbers written like 20,656,316,416 and 0.25."""
     numbers = frame.select_dtypes("number").columns
-    shown = frame.assign(**{name: to_cells(frame[name], _amount_cell) for name in numbers})
+    shown = frame.assign(**{name: to_cells(frame[name], _format_amount) for name in numbers})
     return Table(shown, caption, headings={"used_share": "share used (0 to 1)"})
 
 
-def _amount_cell(amount: float | None) -> Cell:
+def _format_amount(amount: float | None) -> Cell:
     if amount is None:
         return NO_AMOUNT
     return Cell(readable(amount), amount, "float64")

@@ -24,7 +24,7 @@ from runbook.steps.services import starts
 
 
 def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None) -> MasterEnsemble:
-    """Return `ensemble` with the masters that are not known to vote. Needed before a running master is taken away.
+    """Return `ensemble` with `catching_up` set from the standbys' logs. Needed before a running master is stopped.
 
     The working leader is not asked: it has recovered the registry from its own replica.
     """
@@ -35,7 +35,7 @@ def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None)
 
 @dataclass(frozen=True)
 class MasterGuard:
-    """What must hold before a master is started or stopped."""
+    """Called with a host's name and a change of its master, it returns the preconditions of that change."""
 
     site: Site
     settings: HostSettings
@@ -45,15 +45,16 @@ class MasterGuard:
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         if "stop" in change.actions:
             return before_stop_of_master(self.site, host, change)
-        configured = Precondition(f"{MASTER} on {host} has its settings", partial(self._has_settings, host, change))
+        configured = Precondition(f"{MASTER} on {host} has its settings", partial(self._check_settings, host, change))
         if not starts(change):
             return (configured,)
-        spared = Precondition(f"the cluster can do without {host}", partial(self._can_spare, host))
+        spared = Precondition(f"the cluster can do without {host}", partial(self._check_can_spare, host))
         if change.is_rollback:
-            return (replace(spared, probe=partial(self._can_roll_back, host)),)
+            return (replace(spared, probe=partial(self._check_rollback, host)),)
         return configured, *before_interruption(self.site, change), spared
 
-    def _has_settings(self, host: str, change: Change) -> CheckOutcome:
+    def _check_settings(self, host: str, change: Change) -> CheckOutcome:
+        """Check that `host` has the role, keeps no other quorum in `as_found`, and has the master's files in place."""
         if all(member.name != host for member in self.site.having("mesos_master")):
             return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
         quorum = found_flags(self.site, host, "mesos_master").get("quorum")
@@ -63,15 +64,16 @@ class MasterGuard:
             return CheckOutcome(False, text, hint=hint, final=True)
         return settings_in_place(self.site, self.hosts, host, self.settings, change, MASTER)
 
-    def _can_roll_back(self, host: str) -> CheckOutcome:
-        """A master that has failed may hang. Whether it votes does not matter if the others are a quorum without it."""
+    def _check_rollback(self, host: str) -> CheckOutcome:
+        """Check that a failed master may restart for a rollback. If it hangs, the others must keep the quorum."""
         with connected(self.site, self.hosts) as hosts:
             ensemble = MasterEnsemble.ask(self.site, hosts)
             if ensemble.presence(host) is not Presence.UNKNOWN:
-                return self._can_spare(host)
+                return self._check_can_spare(host)
             return with_votes(self.site, ensemble, hosts).can_spare_silent(host)
 
-    def _can_spare(self, host: str) -> CheckOutcome:
+    def _check_can_spare(self, host: str) -> CheckOutcome:
+        """Ask the masters and ZooKeeper, and check that the master on `host` may be started or restarted."""
         with connected(self.site, self.hosts) as hosts:
             ensemble = MasterEnsemble.ask(self.site, hosts)
             if host in ensemble.answering:
@@ -83,13 +85,13 @@ def before_stop_of_master(site: Site | None, host: str, change: Change) -> Seque
     """Return what must hold before the master on `host` is stopped for good, whatever the roles of the host."""
     if "stop" not in change.actions:
         return []
-    keeps_quorum = Precondition(f"the other masters keep their quorum without {host}", partial(_can_stop, site, host))
+    keeps_quorum = Precondition(f"the other masters keep their quorum without {host}", partial(_check_stop, site, host))
     if site is None:
         return [keeps_quorum]
     return [*before_interruption(site, change), keeps_quorum]
 
 
-def _can_stop(site: Site | None, host: str) -> CheckOutcome:
+def _check_stop(site: Site | None, host: str) -> CheckOutcome:
     if site is None:
         return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
     ensemble = MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host])

@@ -1,4 +1,4 @@
-"""The desired state of a host that runs a mesos-master (document 2.2.3 to 2.2.6). `mesos.steps` explains the order.
+"""The desired state of a host that runs a mesos-master (2016 guide, 2.2.3 to 2.2.6). `mesos.steps` explains the order.
 
 Source: 'Operational Guide' of Mesos' documentation (changing the master quorum).
 """
@@ -36,7 +36,7 @@ SECTIONS = {
     "2.2.4": ("ip", "hostname"),
     "2.2.5": ("zk", "port", "log_dir", "work_dir", "cluster"),
 }
-"""The flags of a master that each section of the document writes."""
+"""The flags of a master that each section of the 2016 guide writes."""
 
 QUORUM_FILE = f"/etc/{MASTER}/quorum"
 QUORUM = "change-quorum"
@@ -96,6 +96,7 @@ class Quorum(File):
     in_force: str = field(default="", kw_only=True)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the file's change, gated if the master ran with another quorum. Raises StepFailed if unsupported."""
         change = super().plan_on(host, pending)
         written = re.sub("[^0-9]", "", (text_of(host, self.path) or "")[:20])
         desired = int(self._bytes)
@@ -161,6 +162,7 @@ class WorkDir(File):
     in_force: str = field(default="", kw_only=True)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the file's change, or None. Raises StepFailed if the log replica is only in the old directory."""
         change = super().plan_on(host, pending)
         if change is None or change.content is None:
             return change
@@ -186,10 +188,11 @@ def master_settings(
     """
     site = site.on(host)
     desired = {name: value for name, value in desired_master(site, host).items() if names is None or name in names}
-    return _master_files(site, edits_for(desired, flags), flags, with_url="zk" in desired)
+    return _build_file_steps(site, edits_for(desired, flags), flags, with_url="zk" in desired)
 
 
-def _master_files(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[Step, ...]:
+def _build_file_steps(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[Step, ...]:
+    """Return the steps that write `edits`, with guards for the quorum and the work_dir. Raises StepFailed."""
     guarded: list[Step] = []
     values = {edit.name: edit.value for edit in edits if edit.value is not None}
     if "quorum" in values:
@@ -220,7 +223,7 @@ def master_start(
     site = site.on(host)
     edits = edits_for({**(desired_master(site, host) if configures else {}), **flags.declared}, flags)
     return (
-        *_master_files(site, edits, flags, with_url=configures),
+        *_build_file_steps(site, edits, flags, with_url=configures),
         *drift(site, flags),
         AllowUnitStart(MASTER),
         master_service(site, hosts=hosts, leaderless=leaderless, host=host, edits=edits),

@@ -1,4 +1,4 @@
-"""What the log of a master or a slave reveals, if that daemon does not work."""
+"""Rules that search the log of a master or a slave for the cause, if that daemon does not work."""
 
 from __future__ import annotations
 
@@ -28,20 +28,21 @@ _REFUSED = re.compile(r"(?:unknown flag|Failed to load (?:\S+ )?flag|Unknown opt
 
 
 def naming_flag_files(rule: Rule, kind: type[HostDaemon], source: Callable[[Site], FlagSource]) -> Rule:
-    """Return a log rule whose findings about a refused flag name the file that sets it, and repair that."""
+    """Return `rule`, changed so that a finding about a refused flag names the flag's file and how to repair it."""
 
     def judge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         for finding in rule.function(cluster, host):
             assert isinstance(finding, Finding)
             if refused := _REFUSED.search(finding.evidence):
-                yield _with_file(kind(cluster, host), Flags.read(source(cluster.site), host), finding, refused[1])
+                yield _add_flag_origin(kind(cluster, host), Flags.read(source(cluster.site), host), finding, refused[1])
             else:
                 yield finding
 
     return replace(rule, function=judge)
 
 
-def _with_file(daemon: HostDaemon, flags: Flags, finding: Finding, name: str) -> Finding:
+def _add_flag_origin(daemon: HostDaemon, flags: Flags, finding: Finding, name: str) -> Finding:
+    """Return `finding` with the place that sets the refused flag `name`, and a hint on how to repair it."""
     flag = flags.upcoming.get(name)
     if flag is None:
         return finding
@@ -58,12 +59,12 @@ def _with_file(daemon: HostDaemon, flags: Flags, finding: Finding, name: str) ->
     return daemon.then_start(replace(finding, hint=hint), f"mv --backup=numbered {shlex.quote(flag.path)} /root/")
 
 
-def _master_works(master: MasterDaemon) -> bool:
+def _is_master_working(master: MasterDaemon) -> bool:
     view = master_views(master.cluster)[master.host.name]
     return isinstance(view, MasterView) and bool(view.leader) and bool(leading(master.cluster))
 
 
-def _slave_works(slave: SlaveDaemon) -> bool:
+def _is_slave_working(slave: SlaveDaemon) -> bool:
     try:
         registration = registrations(slave.cluster)[slave.host.name]
     except ServiceError:  # without a leader, nothing speaks against a slave that runs
@@ -72,10 +73,10 @@ def _slave_works(slave: SlaveDaemon) -> bool:
 
 
 MASTER_LOG = naming_flag_files(
-    log_rule(MasterDaemon, OF_MASTERS, works=_master_works), MasterDaemon, lambda site: flag_source(MASTER, site)
+    log_rule(MasterDaemon, OF_MASTERS, works=_is_master_working), MasterDaemon, lambda site: flag_source(MASTER, site)
 )
 SLAVE_LOG = naming_flag_files(
-    log_rule(SlaveDaemon, OF_SLAVES, works=_slave_works, skips=lambda slave: slave.is_drained),
+    log_rule(SlaveDaemon, OF_SLAVES, works=_is_slave_working, skips=lambda slave: slave.is_drained),
     SlaveDaemon,
     lambda site: flag_source(SLAVE, site),
 )

@@ -1,4 +1,4 @@
-"""What the masters report about themselves and their election."""
+"""Rules that judge the masters and their election from their own reports."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def leader(cluster: ClusterReading) -> Iterator[Finding]:
             yield causes.silent(name, view)
         elif not view.leader and leading(cluster):
             yield causes.UNAWARE.finding(name, f"{view.address} names no leader")
-    if not _work(cluster):
+    if not _has_working_leader(cluster):
         answering = sum(isinstance(view, MasterView) for view in views.values())
         state = f"{leading(cluster)[0]} is still elected" if leading(cluster) else "none is a working leader"
         evidence = f"{answering} of {plural(len(views), 'master')} answer, quorum {cluster.site.quorum}; {state}"
@@ -45,7 +45,7 @@ def leader(cluster: ClusterReading) -> Iterator[Finding]:
 
 @cluster_rule(Area.MASTERS, "election", *causes.ALL)
 def znodes(cluster: ClusterReading) -> Iterator[Finding]:
-    """Compare the masters with their znodes. While they work, that is no trouble of the masters as a whole."""
+    """Find differences between the masters and their znodes. While a leader works, a general finding names it."""
     views = master_views(cluster)
     try:
         findings = judge_masters(views, election(cluster), quorum=cluster.site.quorum)
@@ -56,11 +56,11 @@ def znodes(cluster: ClusterReading) -> Iterator[Finding]:
         if finding.id in _OWN_RULES or (finding.severity is Severity.WARNING and not all_answer):
             continue
         subject = finding.subject
-        if not subject and _work(cluster):
+        if not subject and _has_working_leader(cluster):
             subject = leading(cluster)[0]
         yield replace(finding, subject=subject, involves=tuple(views), command=STATUS)
 
 
-def _work(cluster: ClusterReading) -> bool:
+def _has_working_leader(cluster: ClusterReading) -> bool:
     answering = sum(isinstance(view, MasterView) for view in master_views(cluster).values())
     return bool(leading(cluster)) and answering >= cluster.site.quorum

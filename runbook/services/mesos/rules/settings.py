@@ -85,7 +85,7 @@ def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 def unless_kept(site: Site, flags: Flags, name: str, finding: Finding) -> Finding:
-    """Return a finding whose chapter is to correct a flag. If as_found keeps the wrong value, the hint begins there."""
+    """Return `finding`; if `as_found` keeps the wrong flag, with a hint to remove that entry first."""
     if not is_kept(site, finding.subject, flags, name):
         return finding
     return replace(finding, hint=f"first remove {flag_entry(flags.source.role, name)} from as_found; {finding.hint}")
@@ -130,6 +130,7 @@ def other_znode(
 
 
 def _shares_a_member(host: HostFacts, url: ZkUrl, desired: ZkUrl) -> bool:
+    """Return whether two URLs have a ZooKeeper member in common, with names resolved on `host`."""
     if set(url.members) & set(desired.members):
         return True
     resolved = resolved_names(host, [*url.hosts, *desired.hosts])
@@ -155,12 +156,13 @@ def foreign_ip(cluster: ClusterReading, host: HostFacts, flags: Flags, name: str
         return
     if process and process.container:
         return
-    if problem := _why_unreachable(host, flag.value, has_peers=len(cluster.site.hosts) > 1):
+    if problem := _explain_unreachable(host, flag.value, has_peers=len(cluster.site.hosts) > 1):
         finding = FOREIGN_IP.finding(host.name, f"{flags.source.unit}: {flag} {problem}", chapter=chapter)
         yield unless_kept(cluster.site, flags, name, finding)
 
 
-def _why_unreachable(host: HostFacts, address: str, *, has_peers: bool) -> str:
+def _explain_unreachable(host: HostFacts, address: str, *, has_peers: bool) -> str:
+    """Return why peers cannot reach `host` at `address`; empty if they can."""
     if address.startswith("127."):
         return "is the loopback" if has_peers else ""
     interface = next((interface for interface, own in host.need(Interfaces()) if own == address), None)

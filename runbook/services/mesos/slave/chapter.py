@@ -56,12 +56,12 @@ class MesosSlaves(MesosChapter):
         Another version is an upgrade behind the gate `upgrade`: once all masters run it, each slave gets the package
         and restarts as in 3.2.
         """
-        return self._install("mesos_slave", lambda: rolling.roll_out(self.site, self.members, upgrade=True))
+        return self._install_or_upgrade("mesos_slave", lambda: rolling.roll_out(self.site, self.members, upgrade=True))
 
     @section("3.1 versions", "Installed versions")
     def show_versions(self) -> Table:
         """Return the versions of the package and of mesos-slave on each host, and which services start at boot."""
-        return self._versions()
+        return self._tabulate_versions()
 
     @section("3.2 forecast", "Effect of the new settings on each slave")
     def show_forecast(self) -> Table:
@@ -103,7 +103,7 @@ class MesosSlaves(MesosChapter):
 
     @section("3.2 log", "Log lines of the registration")
     def show_registration_log(self) -> Table:
-        """Return the log lines about the registration that the document shows, from the current log of each slave."""
+        """Return the log lines about the registration that the 2016 guide shows, from the current log of each slave."""
         return logs.milestones_table(self.members, self._logs, self.log_name, REGISTRATION)
 
     @section("3.3 leftovers", "Executors of earlier slaves")

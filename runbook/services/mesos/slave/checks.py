@@ -1,6 +1,6 @@
 """Whether the slaves of a site are registered with the leading master.
 
-Sources: recordings of Mesos 0.28.0 (tests/payloads); the document's 3.2.
+Sources: recordings of Mesos 0.28.0 (tests/payloads); the 2016 guide's 3.2.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 
-def _addresses(site: Site, role: Role, port: str) -> dict[str, str]:
+def _list_announced_addresses(site: Site, role: Role, port: str) -> dict[str, str]:
     """Return the `ip:port` that the daemon of each host with `role` announces, by host name."""
     return {name: f"{ip}:{site.on(name).value(port)}" for name, ip in ips_of(site.having(role)).items()}
 
@@ -60,7 +60,7 @@ class Registrations:
     @classmethod
     def ask(cls, site: Site) -> Registrations:
         """Ask the leader for its state. If no leader answers, set `problem` instead of raising the error."""
-        addresses = _addresses(site, "mesos_slave", "mesos.slave.port")
+        addresses = _list_announced_addresses(site, "mesos_slave", "mesos.slave.port")
         with masters_of(site) as masters:
             try:
                 return cls(addresses, masters.cluster())
@@ -122,7 +122,7 @@ class Registrations:
         state = "not registered" if self.problem is None else "unknown"
         absent = {"state": state, "tasks": NO_COUNT, "registered (UTC)": NO_TIME}
         rows = [
-            {"host": name} | (_row(slave, tasks[slave.id]) if (slave := self.slaves.get(name)) else absent)
+            {"host": name} | (_build_slave_row(slave, tasks[slave.id]) if (slave := self.slaves.get(name)) else absent)
             for name in names
         ]
         attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
@@ -148,12 +148,13 @@ _AMOUNTS = {
 """The resource and the part of it for each amount that is shown."""
 
 
-def _row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
+def _build_slave_row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
+    """Return the cells of a registered slave for `Registrations.table`. `tasks`: the number of its live tasks."""
     since = slave.reregistered_time or slave.registered_time
     parts = dict(zip(_PARTS, (slave.resources, slave.used_resources, slave.free), strict=True))
     return {
         **{heading: parts[part].amount(name) for heading, (name, part) in _AMOUNTS.items()},
-        "state": _state_of(slave),
+        "state": _describe_state(slave),
         "slave id": slave.id,
         "CPUs": " / ".join(f"{part.cpus:.4g}" for part in parts.values()),
         "memory": " / ".join(f"{part.mem / 1024:.4g}" for part in parts.values()),
@@ -167,7 +168,7 @@ def _row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
     }
 
 
-def _state_of(slave: SlaveRecord) -> str:
+def _describe_state(slave: SlaveRecord) -> str:
     if slave.deactivated:
         return "deactivated"
     return "active" if slave.active else "lost"

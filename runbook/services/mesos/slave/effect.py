@@ -103,8 +103,8 @@ class Forecast:
         """Return the tasks that `describe_loss` and `interruption` may name."""
         endangered = self.endangered(destructive)
         return (
-            TaskListing(describe_loss(self.tasks), _affected(self.live), "the tasks below are lost"),
-            TaskListing("; ".join(map(str, endangered)), _affected(endangered)),
+            TaskListing(describe_loss(self.tasks), _as_affected_tasks(self.live), "the tasks below are lost"),
+            TaskListing("; ".join(map(str, endangered)), _as_affected_tasks(endangered)),
             *self.executor_listings,
         )
 
@@ -148,7 +148,7 @@ class Forecast:
         return "✓ restarts, its tasks continue"
 
 
-def _affected(tasks: Iterable[TaskRecord]) -> tuple[AffectedTask, ...]:
+def _as_affected_tasks(tasks: Iterable[TaskRecord]) -> tuple[AffectedTask, ...]:
     return tuple(AffectedTask(task.id, app_of(task.id), task.data) for task in tasks)
 
 

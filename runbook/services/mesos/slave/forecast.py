@@ -77,16 +77,16 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
         state = _fetch_slave_state(site, host) if _is_slave_running(site, facts) else None
         return forecast_host(site, host, facts, state, tasks, upgraded=host.name in upgraded)
 
-    made = []
+    results = []
     for name, answer in hosts.examine(foresee).items():
         if isinstance(answer, Unknown):
-            made.append(Forecast(name, problem=str(answer)))
+            results.append(Forecast(name, problem=str(answer)))
         else:
-            made.append(answer)
-    destructive = any(forecast.has_destroyed for forecast in made)
+            results.append(answer)
+    destructive = any(forecast.has_destroyed for forecast in results)
     return {
         forecast.host: replace(forecast, live=live.get(forecast.slave_id, ()), destructive=destructive)
-        for forecast in made
+        for forecast in results
     }
 
 

@@ -103,7 +103,7 @@ class SlaveInfo:
         `flags`: by name without dashes, like the files in `/etc/mesos-slave` (`resources`, `attributes`, `hostname`,
         `port`, `default_role`). Raises ValueError if Mesos would refuse them.
         """
-        resources, detected, role = _resources_of_flags(flags)
+        resources, detected, role = _parse_resource_flags(flags)
         sizes = machine.resources()
         resources.update({(name, role): sizes[name] for name in detected})
         hostname = flags.get("hostname", "").strip() or None
@@ -117,7 +117,7 @@ class SlaveInfo:
         The roles are taken from its flags, because the state contains only the sum of each resource over all roles.
         """
         flags = state["flags"]
-        resources, detected, role = _resources_of_flags(flags)
+        resources, detected, role = _parse_resource_flags(flags)
         for name in detected & state["resources"].keys():
             value = state["resources"][name]
             resources[name, role] = PortRanges.of_mesos(value) if name == "ports" else scalar(value)
@@ -136,16 +136,17 @@ class SlaveInfo:
         if not refusals:
             return None
         old, new = refusals[-1]
-        return cls._of_text_proto(old), cls._of_text_proto(new)
+        return cls._parse_text_proto(old), cls._parse_text_proto(new)
 
     @classmethod
-    def _of_text_proto(cls, text: str) -> SlaveInfo:
+    def _parse_text_proto(cls, text: str) -> SlaveInfo:
+        """Return the registration that a slave has logged in protobuf's text format."""
         message = _read_text_proto(text)
         return cls(
             message["hostname"][0],
             int(message.get("port", [DEFAULT_PORT])[0]),
-            resources_of_json(_resource(item) for item in message.get("resources", [])),
-            {item["name"][0]: _attribute(item) for item in message.get("attributes", [])},
+            resources_of_json(_convert_resource(item) for item in message.get("resources", [])),
+            {item["name"][0]: _convert_attribute(item) for item in message.get("attributes", [])},
             message["id"][0]["value"][0] if "id" in message else "",
         )
 
@@ -156,7 +157,7 @@ class SlaveInfo:
         return {"hostname": self.hostname or "", "port": str(self.port), **resources, **attributes}
 
 
-def _resources_of_flags(flags: Mapping[str, str]) -> tuple[dict[tuple[str, str], Value], frozenset[str], str]:
+def _parse_resource_flags(flags: Mapping[str, str]) -> tuple[dict[tuple[str, str], Value], frozenset[str], str]:
     """Return the resources set by the flags, the names of those detected on the host, and the default role."""
     role, text = flags.get("default_role", "*").strip(), flags.get("resources")
     # Mesos searches the whole text for the name: with 'mem:0', no memory is offered and none is detected
@@ -207,7 +208,7 @@ def incompatibilities(stored: SlaveInfo, desired: SlaveInfo) -> list[Incompatibi
 # protobuf's text format
 
 
-def _resource(item: Mapping[str, Any]) -> dict[str, Any]:
+def _convert_resource(item: Mapping[str, Any]) -> dict[str, Any]:
     """Convert a Resource from `_read_text_proto` to its JSON form, in which only repeated fields are lists."""
     resource: dict[str, Any] = {"name": item["name"][0], "type": item["type"][0]}
     if "role" in item:
@@ -223,10 +224,10 @@ def _resource(item: Mapping[str, Any]) -> dict[str, Any]:
     return resource
 
 
-def _attribute(item: Mapping[str, Any]) -> Value | str:
+def _convert_attribute(item: Mapping[str, Any]) -> Value | str:
     if item["type"][0] == "TEXT":
         return str(item["text"][0]["value"][0])
-    return value_of_json(_resource(item))
+    return value_of_json(_convert_resource(item))
 
 
 _TOKEN = re.compile(r'(\w+)\s*(?::\s*("(?:[^"\\]|\\.)*"|[^\s{}]+)|(\{))|(\})')

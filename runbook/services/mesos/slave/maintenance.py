@@ -81,7 +81,7 @@ class MachineState:
         return self.slave is not None and self.slave.is_connected
 
     def accounts_for_tasks(self, hosts: Hosts | None, host: str) -> CheckOutcome:
-        """Check that no task runs beyond the reach of the leader: the slave is active, or the host runs nothing.
+        """Check that the leader knows every task on the host: the slave is active, or the host runs nothing.
 
         Without `hosts`, the second cannot be proved. Raises HostUnreachable and StepFailed.
         """
@@ -151,9 +151,10 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return MachineState.ask(client.leader(), self.host)
 
     def plan(self, state: MachineState) -> Change | None:
+        """Return the change to the desired mode, with the tasks that it ends; None if the slave has that mode."""
         if state.mode == self.desired or (state.mode, self.desired) == ("down", "draining"):
             return None
-        path, body = self._request(state)
+        path, body = self._build_request(state)
         summary = body["type"] if state.has_agent_calls else f"POST {path}"
         ending = [task for task in self.ending if task in state.tasks]
         summary += f", which ends {first(ending, 3)}" if ending else ""
@@ -166,9 +167,14 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
             return [Precondition(claim, lambda: self.read(client).has_drained(), 120.0)]
         if self.desired != "down":
             return ()
-        return [Precondition(f"the tasks have left {self.host.name}", lambda: self._may_end(self.read(client)), 30.0)]
+        return [
+            Precondition(
+                f"the tasks have left {self.host.name}", lambda: self._check_remaining_tasks(self.read(client)), 30.0
+            )
+        ]
 
-    def _may_end(self, state: MachineState) -> CheckOutcome:
+    def _check_remaining_tasks(self, state: MachineState) -> CheckOutcome:
+        """Check that the leader knows all tasks on the host, and that each is in `ending`."""
         if not (outcome := state.accounts_for_tasks(self.hosts, self.host.name)).holds:
             return outcome
         if others := [task for task in state.tasks if task not in self.ending]:
@@ -178,10 +184,10 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return CheckOutcome(True, f"{plural(left, 'task')} left that cannot move" if left else "none is left")
 
     def apply(self, client: Masters, change: Change) -> None:
-        path, body = self._request(self.read(client))
+        path, body = self._build_request(self.read(client))
         client.leader().endpoint.request("POST", path, body=body)
 
-    def _request(self, state: MachineState) -> tuple[str, Any]:
+    def _build_request(self, state: MachineState) -> tuple[str, Any]:
         """Return the path and body of the request that sets the mode. Raises StepFailed if there is no such slave."""
         if state.slave is not None and state.has_agent_calls:
             call = {"draining": "DEACTIVATE_AGENT", "down": "DRAIN_AGENT", "up": "REACTIVATE_AGENT"}[self.desired]

@@ -80,7 +80,11 @@ class _Offer:
         detected = {"ip": ip_of(host), "hostname": entry.hostname}  # the entry was found by that address
         problems += flag_differences(running_slave_flags(site, host), detected | flags, host)
         return cls(
-            host.name, problems, list(_warnings(site, host, flags, ports)), str(ports), flags.get("containerizers", "")
+            host.name,
+            problems,
+            list(_find_risky_settings(site, host, flags, ports)),
+            str(ports),
+            flags.get("containerizers", ""),
         )
 
     def beside(self, slaves: Sequence[SlaveRecord]) -> _Offer:
@@ -94,7 +98,9 @@ class _Offer:
         return self.host, self.ports, self.containerizers, "\n".join(findings) or "✓"
 
 
-def _warnings(site: Site, host: HostParameters, flags: Mapping[str, str], ports: PortRanges) -> Iterator[str]:
+def _find_risky_settings(
+    site: Site, host: HostParameters, flags: Mapping[str, str], ports: PortRanges
+) -> Iterator[str]:
     """Yield a warning for each setting of a slave that will cause a failure.
 
     A missing containerizer `docker` gets a warning of its own, because it is missing until chapter 5 installs Docker.

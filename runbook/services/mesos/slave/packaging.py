@@ -49,6 +49,7 @@ class SlavePackaging(FactStep, ReportOnlyStep):
         return (InstalledPackage(self.mesos.package),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return None. Raises StepFailed if the installed package has another unit, or reads other files."""
         installed = from_packages(host, InstalledPackage(self.mesos.package))
         version = installed.version if installed else ""
         if self.mesos.version not in (version, version.partition("-")[0]):  # the step of the package reports that
@@ -61,7 +62,7 @@ class SlavePackaging(FactStep, ReportOnlyStep):
                 f"{package} has the unit mesos-agent instead of {SLAVE}, as Clusterd does, which is not supported",
                 "install an RPM of Mesosphere or of Apache, and name it in mesos.package and mesos.version",
             )
-        argument = _argument(host, units[f"{SLAVE}.service"]) if units else ""
+        argument = _read_wrapper_argument(host, units[f"{SLAVE}.service"]) if units else ""
         if argument in _PACKAGINGS and f"mesos-{argument}" != self.mesos.slave_program:
             raise StepFailed(
                 f"the slave of {package} reads /etc/mesos-{argument}, and would ignore /etc/{self.mesos.slave_program}",
@@ -70,7 +71,7 @@ class SlavePackaging(FactStep, ReportOnlyStep):
         return None
 
 
-def _argument(host: HostFacts, unit_file: str) -> str:
+def _read_wrapper_argument(host: HostFacts, unit_file: str) -> str:
     """Return the argument with which a unit calls the start script; empty if it does not."""
     match = re.search(r"(?m)^ExecStart=.*mesos-init-wrapper +(.*)$", text_of(host, unit_file) or "")
     return match[1] if match else ""

@@ -68,13 +68,14 @@ class StoredRegistration:
         registration = cls(work_dir, linked_id, slave_id=linked_id)
         if state is not None and state.get("id") == linked_id:
             return replace(registration, info=SlaveInfo.of_state(state), known_from="the slave")
-        if info := registration._info_from_log(site, facts):
+        if info := registration._read_info_from_log(site, facts):
             return replace(registration, info=info, known_from="its refusal to start")
-        if info := registration._info_from_files(facts, flags):
+        if info := registration._read_info_from_files(facts, flags):
             return replace(registration, info=info, known_from="its files, older than its registration")
         return registration
 
-    def _info_from_log(self, site: Site, facts: HostFacts) -> SlaveInfo | None:
+    def _read_info_from_log(self, site: Site, facts: HostFacts) -> SlaveInfo | None:
+        """Return the registered settings from a stopped slave's last refusal to start; None if there is none."""
         unit = facts.value(Unit(SLAVE)) or NO_UNIT
         if unit.active == "active":
             return None
@@ -85,8 +86,9 @@ class StoredRegistration:
         registered, _ = refusal
         return registered if registered.id == self.slave_id else None
 
-    def _info_from_files(self, facts: HostFacts, flags: Flags) -> SlaveInfo | None:
-        changed_at = _last_change(facts, flags)
+    def _read_info_from_files(self, facts: HostFacts, flags: Flags) -> SlaveInfo | None:
+        """Return the settings in the flag files if they are older than the registration; otherwise None."""
+        changed_at = _find_last_change(facts, flags)
         registered_at = facts.need(LinkStatus(latest_path(self.work_dir))).modified
         values = upcoming_values(flags)
         if changed_at >= registered_at or is_computed(values):
@@ -107,13 +109,15 @@ class StoredRegistration:
             conflicts.append(Incompatibility("work_dir", self.work_dir, next_work_dir))
         if self.info is not None:
             conflicts += incompatibilities(self.info, SlaveInfo.desired(desired, Machine.read(facts, self.work_dir)))
-        conflicts += _flag_conflicts("domain", flags, desired)
+        conflicts += _find_flag_conflicts("domain", flags, desired)
         if self.info is None:  # otherwise the role was compared as a part of the resources
-            conflicts += _flag_conflicts("default_role", flags, desired, default="*")
+            conflicts += _find_flag_conflicts("default_role", flags, desired, default="*")
         return tuple(conflicts)
 
 
-def _flag_conflicts(name: str, flags: Flags, desired: Mapping[str, str], default: str = "") -> list[Incompatibility]:
+def _find_flag_conflicts(
+    name: str, flags: Flags, desired: Mapping[str, str], default: str = ""
+) -> list[Incompatibility]:
     """Compare a flag that `SlaveInfo` lacks with its value in the process, or in the files if none runs."""
     before = flags.running_value(name) if flags.running else upcoming_values(flags).get(name)
     after = desired.get(name, "")
@@ -132,7 +136,7 @@ def _is_lost_by_reboot(site: Site, facts: HostFacts, work_dir: str) -> bool:
     return has_booted and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT
 
 
-def _last_change(facts: HostFacts, flags: Flags) -> float:
+def _find_last_change(facts: HostFacts, flags: Flags) -> float:
     """Return when a file that can hold a registered setting was last changed, in seconds since 1970."""
     places = {flag.path for flag in flags.upcoming.values() if flag.name in REGISTERED}
     directory = flags.source.directory
@@ -147,5 +151,5 @@ def upcoming_values(flags: Flags) -> dict[str, str]:
 
 
 def is_computed(values: Mapping[str, str]) -> bool:
-    """Return whether only a run of the slave's wrapper would show the settings with which it registers."""
+    """Return whether a registered setting has a value that is known only when the start script runs."""
     return any(UNKNOWN in values.get(name, "") for name in REGISTERED)

@@ -74,6 +74,7 @@ class ResetSlaveMetadata(FactStep):
         return (LinkStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the gated reset with the tasks that it loses; None if `slave_id` is no longer registered."""
         if registered_id(host, self.work_dir) != self.slave_id:
             return None
         loss = describe_loss(self.tasks)
@@ -88,7 +89,7 @@ class ResetSlaveMetadata(FactStep):
                 listings = workload.listings(self.slave_id)
         return Change(
             summary,
-            self._diff(),
+            self._build_diff(),
             observed=self.slave_id,
             lists_tasks=True,
             listings=listings,
@@ -96,7 +97,8 @@ class ResetSlaveMetadata(FactStep):
             consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
         )
 
-    def _diff(self) -> str:
+    def _build_diff(self) -> str:
+        """Return the diff of the refused settings, the removed link and the lost tasks."""
         lines = []
         for difference in self.differences:
             lines.append(f"-{difference.what}: {difference.stored or '(none)'}\n")
@@ -109,6 +111,7 @@ class ResetSlaveMetadata(FactStep):
         return self.requires
 
     def script(self, change: Change) -> str:
+        """Return the sh text that stops the slave and removes the link, unless the slave has a new id by then."""
         return (
             f"latest=$(readlink {quote(self.path)} 2>/dev/null)\n"
             f'[ "${{latest##*/}}" = {quote(change.observed)} ] || {{\n'
@@ -150,6 +153,7 @@ class EndLeftoverTasks(FactStep):
         return (LinkStatus(latest_path(self.work_dirs[0])), *WORKLOAD_FACTS)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the gated change that ends the leftover executors; None if there are none."""
         executors = list(self.leftovers_on(host))
         if not executors:
             return None
@@ -163,18 +167,18 @@ class EndLeftoverTasks(FactStep):
             "".join(f"-{executor}\n" for executor in executors),
             actions=tuple(actions),
             gate=RESET,
-            consequence=f"these run outside Mesos and will be ended: {_names(executors)}",
+            consequence=f"these run outside Mesos and will be ended: {_describe_executors(executors)}",
             listings=listings_of(executors, is_share=False),
         )
 
     def leftovers_on(self, host: HostFacts) -> Iterator[RunningExecutor]:
         """Yield the executors that the step ends. Raises StepFailed if there may be others."""
-        executors = self._executors(host)
+        executors = self._list_executors(host)
         latest = registered_id(host, self.work_dirs[0])
         if latest:  # without a current registration, nothing shows which executors are leftovers
             yield from (executor for executor in executors if executor.slave_id != latest)
 
-    def _executors(self, host: HostFacts) -> Iterator[RunningExecutor]:
+    def _list_executors(self, host: HostFacts) -> Iterator[RunningExecutor]:
         workload = MesosWorkload.read(host)
         if workload.problem:
             raise StepFailed(workload.problem, "repair that on the host, then run this again")
@@ -206,16 +210,17 @@ class EndSlaveTasks(EndLeftoverTasks):
         return "tasks of the slave"
 
     def leftovers_on(self, host: HostFacts) -> Iterator[RunningExecutor]:
-        return self._executors(host)
+        return self._list_executors(host)
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, Unit(SLAVE))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the gated change that stops the slave and its tasks; None if none runs and none can start."""
         change = super().plan_on(host, pending)
         executors = list(self.leftovers_on(host))
-        doomed = [_names(executors)] if change else []
+        doomed = [_describe_executors(executors)] if change else []
         if self._may_get_tasks(host):
             change = change or Change("stop the slave", gate=RESET)
             doomed.append("tasks that Mesos starts there until the slave has stopped")
@@ -238,7 +243,7 @@ class EndSlaveTasks(EndLeftoverTasks):
         return f"{script}{LEAVE_STOPPED}slave={quote(self.slave_id)}\n{_END_LATECOMERS}"
 
 
-def _names(executors: Sequence[RunningExecutor]) -> str:
+def _describe_executors(executors: Sequence[RunningExecutor]) -> str:
     return ", ".join(described(executors))
 
 

@@ -1,4 +1,4 @@
-"""Build the steps that configure and start the Mesos slave of one host (document 3.1 to 3.3).
+"""Build the steps that configure and start the Mesos slave of one host (2016 guide, 3.1 to 3.3).
 
 Begin with `start_steps`; `mesos.steps` explains their order. The functions only return steps, which the engine plans
 and applies later.

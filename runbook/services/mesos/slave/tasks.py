@@ -33,11 +33,14 @@ def ended_tasks(before: Iterable[TaskRecord], leader: ClusterState, destroyed: I
     for task in leader.all_tasks:
         runs.setdefault(task.id, []).append(task)
     gone = set(destroyed)
-    return [task for task in before if task.id in gone or not _is_well(task, runs.get(task.id, []))]
+    return [task for task in before if task.id in gone or not _has_survived(task, runs.get(task.id, []))]
 
 
-def _is_well(before: TaskRecord, runs: Sequence[TaskRecord]) -> bool:
-    """Return whether a task still runs or has finished. An entry that has ended since `before` is its own run."""
+def _has_survived(before: TaskRecord, runs: Sequence[TaskRecord]) -> bool:
+    """Return whether the task `before` still runs, or has finished successfully. `runs`: the entries with its id.
+
+    Entries that ended after the last status of `before` count first: a relaunch may have the same id.
+    """
     if before.ended is not None:
         ends = [run for run in runs if not run.is_live and (run.ended or 0.0) > before.ended]
         if ends:
