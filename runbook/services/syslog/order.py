@@ -64,25 +64,25 @@ def statements(file: str, text: str, first: int = 1) -> Iterator[Statement]:
 
     A statement ends with its line, unless brackets are open or the action after `then` is missing.
     """
-    held, begin, depth, line = "", first, 0, first
+    current, begin, depth, line = "", first, 0, first
     for lexeme in _LEXEME.finditer(f"{text}\n"):
         part = lexeme.group()
-        if not held:
+        if not current:
             begin = line
         line += part.count("\n")
-        if lexeme["ignored"] or (not held and part.isspace()):
+        if lexeme["ignored"] or (not current and part.isspace()):
             continue
         depth += _DEPTH.get(part, 0)
-        if part == "\n" and depth <= 0 and not re.match(r"if\b(?!.*\bthen\b\s*\S)", held, re.DOTALL):
-            yield Statement(file, begin, held.strip())
-            held, depth = "", 0
+        if part == "\n" and depth <= 0 and not re.match(r"if\b(?!.*\bthen\b\s*\S)", current, re.DOTALL):
+            yield Statement(file, begin, current.strip())
+            current, depth = "", 0
         else:
-            held += part
-    if held.strip():
-        yield Statement(file, begin, held.strip())
+            current += part
+    if current.strip():
+        yield Statement(file, begin, current.strip())
 
 
-def _block(text: str) -> tuple[str, str]:
+def _split_block(text: str) -> tuple[str, str]:
     """Split a text that begins with a brace into the content of the braces and the text after them."""
     depth = 0
     for lexeme in _LEXEME.finditer(text):
@@ -106,15 +106,15 @@ def discarding(rules: Iterable[Statement], program: str) -> Statement | None:
         elif condition := re.fullmatch(r"if\b(.*?)\bthen\b(.*)", text, re.DOTALL):
             matches, action = evaluated(condition[1], program), condition[2].strip()
             if action.startswith("{"):
-                if inner := _in_branch(rule, action, matches, program):
+                if inner := _find_discard_in_branch(rule, action, matches, program):
                     return inner
                 continue
         elif prop := _PROPERTY_FILTER.fullmatch(text):
-            matches = _compared(prop[1], prop[3], prop[4], program)
+            matches = _compare_property(prop[1], prop[3], prop[4], program)
             matches = not matches if prop[2] and matches is not None else matches
             action = prop[5].strip()
         elif selector := re.fullmatch(r"([\w*,!=.;-]+\.[\w*,!=.;-]+)\s+(\S.*)", text, re.DOTALL):
-            matches, action = _selected(selector[1]), selector[2].strip()
+            matches, action = _matches_selector(selector[1]), selector[2].strip()
         elif re.search(r"(?:^|[\s)}])(?:stop|~)$", text):  # in a block, perhaps after another action on the same line
             return rule
         else:
@@ -124,17 +124,17 @@ def discarding(rules: Iterable[Statement], program: str) -> Statement | None:
     return None
 
 
-def _in_branch(rule: Statement, action: str, matches: bool | None, program: str) -> Statement | None:
+def _find_discard_in_branch(rule: Statement, action: str, matches: bool | None, program: str) -> Statement | None:
     """Return the statement that discards a program's lines in one branch of `if … then {…} else {…}`, or None.
 
     `action`: the text after `then`. `matches`: the value of the condition, which selects the branch; None if undecided.
     """
     if matches is None:
         return None
-    branch, rest = _block(action)
+    branch, rest = _split_block(action)
     if not matches:
         branch = re.sub(r"^\s*else\b\s*", "", rest)
-        branch = _block(branch)[0] if branch.startswith("{") else branch
+        branch = _split_block(branch)[0] if branch.startswith("{") else branch
     line = rule.line + rule.text[: rule.text.find(branch)].count("\n")
     return discarding(statements(rule.file, branch, line), program)
 
@@ -165,7 +165,7 @@ def evaluated(expression: str, program: str) -> bool | None:
     Each term is replaced by a digit for its truth value (`_DIGITS`), and the operators are applied until one digit
     remains. If anything else remains, the condition is undecided.
     """
-    text, before = _TERM.sub(lambda match: _DIGITS[_term(match, program)], expression), ""
+    text, before = _TERM.sub(lambda match: _DIGITS[_evaluate_term(match, program)], expression), ""
     while text != before:
         before = text
         for pattern, operation in _REDUCTIONS:
@@ -175,13 +175,14 @@ def evaluated(expression: str, program: str) -> bool | None:
     return {"0": False, "2": True}.get(text.strip())
 
 
-def _term(match: re.Match[str], program: str) -> bool | None:
+def _evaluate_term(match: re.Match[str], program: str) -> bool | None:
+    """Return the truth value of a match of `_TERM` for a program's lines; None if it is undecided."""
     if match["subject"]:
-        return _compared(match["subject"], "regex", match["pattern"][1:-1], program)
+        return _compare_property(match["subject"], "regex", match["pattern"][1:-1], program)
     if not (match["name"] and match["value"]):
         return None
     alternatives = re.findall(r"'[^']*'|\"[^\"]*\"|\d+", match["value"])  # a value, or a list: one match suffices
-    results = {_compared(match["name"], match["sign"], text.strip("'\""), program) for text in alternatives}
+    results = {_compare_property(match["name"], match["sign"], text.strip("'\""), program) for text in alternatives}
     return True if True in results else None if None in results else False
 
 
@@ -202,7 +203,7 @@ _COMPARISONS: Mapping[str, Callable[[str, str], bool]] = {
 }
 
 
-def _compared(name: str, sign: str, value: str, program: str) -> bool | None:
+def _compare_property(name: str, sign: str, value: str, program: str) -> bool | None:
     """Compare a property of the daemons' lines with a value; None for an unknown property or an invalid value."""
     properties = {
         "programname": program,
@@ -221,7 +222,7 @@ def _compared(name: str, sign: str, value: str, program: str) -> bool | None:
         return None
 
 
-def _selected(selector: str) -> bool:
+def _matches_selector(selector: str) -> bool:
     """Return whether a selector (`*.info;mail.none`) matches the daemons' lines. Later parts override earlier ones."""
     selected = False
     for part in selector.split(";"):
@@ -268,10 +269,11 @@ class RuleOrder(FactStep, ReportOnlyStep):
         return (FileText(MAIN),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return a report if `config` is not included, or an earlier rule discards a program's lines; else None."""
         main = text_of(host, MAIN)
         if main is None:
             return None  # rsyslog is not installed, which the step for its service reports
-        earlier = self._earlier_rules(host, main)
+        earlier = self._read_earlier_rules(host, main)
         if earlier is None:
             summary = f"{MAIN} does not include {self.config}, so rsyslog does not apply its rules"
             diff = f"-{MAIN}: $IncludeConfig {self.config}\n"
@@ -286,7 +288,7 @@ class RuleOrder(FactStep, ReportOnlyStep):
         diff = "".join(f"+{rule}: {line}\n" for rule in programs for line in rule.text.splitlines())
         return Change(f"{summary} before {self.config}: the runbook leaves it as is", diff, kept=True)
 
-    def _earlier_rules(self, host: HostFacts, main: str) -> list[Statement] | None:
+    def _read_earlier_rules(self, host: HostFacts, main: str) -> list[Statement] | None:
         """Return the statements that rsyslog reads before the file `config`; None if that file is not included."""
         earlier: list[Statement] = []
         for statement in statements(MAIN, main):

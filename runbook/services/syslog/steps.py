@@ -1,6 +1,6 @@
-"""The rules of rsyslog for one log file per program (document 2.2.7), and the rotation of these files.
+"""The rules of rsyslog for one log file per program (2016 guide, 2.2.7), and the rotation of these files.
 
-The start scripts of Mesos and Marathon send all output to syslog under the program's name. The document's rules write
+The start scripts of Mesos and Marathon send all output to syslog under the program's name. The 2016 guide's rules write
 it to one file per program, but lack `stop`, so every line also goes to /var/log/messages; and no file is ever rotated
 (Marathon's has 120 MB after a week). Sources: rsyslog's documentation (omfile, `stop`), logrotate(8).
 """
@@ -141,7 +141,7 @@ TEST_LINES = ActiveCheck("rsyslog", DELIVERY_CHECK, "a line in each daemon's log
 
 
 def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
-    """Check that a test line logged under each daemon's tag reaches its log file. The line is not removed."""
+    """Write a test line to syslog under each daemon's tag, and check that it reaches the log file, where it stays."""
     text = f"{DELIVERY_CHECK} {secrets.token_hex(8)}"
 
     def deliver(host: HostParameters) -> Output:
