@@ -99,7 +99,7 @@ def _no_earlier_hosts(patch: pytest.MonkeyPatch) -> None:
 
 
 def _no_order(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(order, "_waiting", lambda inventory, role, mesos: ())
+    patch.setattr(order, "_find_hosts_to_upgrade_first", lambda inventory, role, mesos: ())
 
 
 def _nothing_saved_first(patch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ _FILES = ("/usr/bin/dockerd", "/usr/sbin/dockerd", "/usr/lib/systemd/system/dock
 
 
 def docker_packages(preferred: str = "") -> list[InstalledPackage]:
-    """Return the facts that `installed_docker` asks first."""
+    """Return the facts of all packages that may provide Docker, with `preferred` first."""
     return [InstalledPackage(name) for name in dict.fromkeys((preferred, *DOCKER_PACKAGES)) if name]
 
 
@@ -37,7 +37,7 @@ def installed_docker(host: HostFacts, preferred: str = "") -> tuple[str, str] | 
 
 
 def storage_driver(host: HostFacts) -> tuple[str, str]:
-    """Return Docker's storage driver and its `Supports d_type`; empty if unknown, which `lost_storage` allows for."""
+    """Return Docker's storage driver and its value of `Supports d_type`; both are empty if they are unknown."""
     report = host[DockerInfo()]
     if not isinstance(report, Found):
         return "", ""

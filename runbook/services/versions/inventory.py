@@ -60,7 +60,7 @@ def package_of(site: Site, component: Component) -> tuple[str, str | None]:
     return section.package, section.version
 
 
-def _installed(site: Site, host: HostFacts, component: Component) -> str:
+def _read_package_version(site: Site, host: HostFacts, component: Component) -> str:
     """Return the version of a component's package: empty if there is none, or UNREADABLE."""
     name, desired = package_of(site, component)
     try:
@@ -71,30 +71,34 @@ def _installed(site: Site, host: HostFacts, component: Component) -> str:
         return UNREADABLE
 
 
-def _maps(pid: int) -> FileText:
+def _build_maps_fact(pid: int) -> FileText:
     return FileText(f"/proc/{pid}/maps")
 
 
-def _library(host: HostFacts, pid: int) -> list[str]:
-    """Return the end of the name of a process's libmesos, and `(deleted)` if it was replaced. Only root sees it."""
-    maps = host.value(_maps(pid))
+def _read_libmesos(host: HostFacts, pid: int) -> list[str]:
+    """Return the words after `libmesos-` in a process's memory map, such as `["1.0.4.so", "(deleted)"]`.
+
+    `(deleted)` means that the file was replaced. The list is empty if there is none; only root can read the map.
+    """
+    maps = host.value(_build_maps_fact(pid))
     library = re.search(rb"/libmesos-(.*)", maps.content or b"") if maps else None
     return library[1].decode(errors="replace").split() if library else []
 
 
 def _has_default_work_dir(host: HostFacts) -> bool:
+    """Return whether a slave runs without `--work_dir` and without MESOS_WORK_DIR."""
     # The unit's main process may be a wrapper, whose command line does not show the flags. A wrapper loads no libmesos.
     slaves = daemon_processes(host, *DAEMON_PROCESSES["mesos-slave"])
     if pid := main_pid(host, _UNITS["mesos_slave"]):
         slaves += host.existing([Process(pid)])
     for slave in slaves:
         has_flag = "work_dir" in parse_flags(slave.arguments)
-        if not has_flag and "MESOS_WORK_DIR" not in (slave.variables or {}) and _library(host, slave.pid):
+        if not has_flag and "MESOS_WORK_DIR" not in (slave.variables or {}) and _read_libmesos(host, slave.pid):
             return True
     return False
 
 
-def _slave_program(host: HostFacts) -> str:
+def _read_slave_program(host: HostFacts) -> str:
     unit = host.value(Unit(_UNITS["mesos_slave"])) or NO_UNIT
     names = re.findall(r"mesos-init-wrapper ([a-z]+)", unit.properties.get("ExecStart", ""))
     return f"mesos-{names[-1]}" if names else ""
@@ -125,14 +129,16 @@ class HostVersions:
         packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
         units = map(Unit, _UNITS.values())
         host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])
-        installed = {component: version for component in packages if (version := _installed(site, host, component))}
+        installed = {
+            component: version for component in packages if (version := _read_package_version(site, host, component))
+        }
         processes = host.need(Processes()).processes
         pids = {role: pid for role, unit in _UNITS.items() if (pid := main_pid(host, unit)) in processes}
-        host.load(map(_maps, pids.values()))
+        host.load(map(_build_maps_fact, pids.values()))
         running: dict[Role, str] = {}
         outdated: set[Role] = set()
         for role, pid in pids.items():
-            component, library = PACKAGED[role], _library(host, pid)
+            component, library = PACKAGED[role], _read_libmesos(host, pid)
             if component not in installed:
                 continue
             running[role] = installed[component]
@@ -147,7 +153,7 @@ class HostVersions:
             running,
             frozenset(outdated),
             cgroup_v2=has_cgroup_v2(host),
-            slave_program=_slave_program(host),
+            slave_program=_read_slave_program(host),
             default_work_dir=_has_default_work_dir(host),
         )
 

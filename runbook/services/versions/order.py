@@ -31,7 +31,7 @@ _NO_WORK_DIR = Refusal(
 
 
 def unreadable(component: Component) -> Refusal:
-    """Return the refusal of a host whose package manager does not tell the version of a component."""
+    """Return the refusal for a host whose package manager cannot read the version of a component."""
     hint = "repair the database of packages there: rpm --rebuilddb, or dpkg --audit"
     return Refusal(f"the package manager cannot read the version of {component}", hint)
 
@@ -42,7 +42,7 @@ def pending(inventory: Inventory) -> dict[Component, Hop]:
     for component in dict.fromkeys(PACKAGED.values()):
         due = [
             Hop(component, version, desired)
-            for host, version in _versions(inventory, component)
+            for host, version in _list_versions(inventory, component)
             if (desired := inventory.desired(host, component)) and version not in (desired, UNREADABLE)
         ]
         if due:
@@ -50,7 +50,7 @@ def pending(inventory: Inventory) -> dict[Component, Hop]:
     return hops
 
 
-def _versions(inventory: Inventory, component: Component) -> Iterator[tuple[str, str]]:
+def _list_versions(inventory: Inventory, component: Component) -> Iterator[tuple[str, str]]:
     """Yield each host with each known version of a component that is installed or runs there."""
     for host, role, versions in inventory.of(component):
         for version in dict.fromkeys((versions.installed.get(component, ""), versions.in_effect(role))):
@@ -60,7 +60,7 @@ def _versions(inventory: Inventory, component: Component) -> Iterator[tuple[str,
 
 def hop_refusals(inventory: Inventory, component: Component, target: str) -> Iterator[tuple[str, Refusal]]:
     """Yield each host that keeps the cluster from going to the version `target` in one hop, with the reason."""
-    for name, version in _versions(inventory, component):
+    for name, version in _list_versions(inventory, component):
         if version == UNREADABLE:
             yield name, unreadable(component)
         elif version == inventory.desired(name, component) and _may_differ(component, version, target):
@@ -76,8 +76,8 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
             if versions.default_work_dir and line(installed) < (1, 0) <= line(target):
                 yield host.name, _NO_WORK_DIR
             # `mesos.packaging` describes the desired package, so the host is asked about the installed one.
-            old = versions.slave_program or _slave_program(inventory.site, installed)
-            new = _slave_program(inventory.site, target)
+            old = versions.slave_program or _name_slave_program(inventory.site, installed)
+            new = _name_slave_program(inventory.site, target)
             if old != new:
                 cause = f"the slave of Mesos {target} reads /etc/{new}, and would lose the flags in /etc/{old}"
                 yield host.name, Refusal(cause, f"keep the kind of package, or make this hop by hand ({GUIDE})")
@@ -88,12 +88,12 @@ def _may_differ(component: Component, kept: str, target: str) -> bool:
     return component is Component.DOCKER or Hop(component, target, kept).refusal is None  # engines are independent
 
 
-def _slave_program(site: Site, version: str) -> str:
+def _name_slave_program(site: Site, version: str) -> str:
     return site.mesos.model_copy(update={"version": version}).slave_program
 
 
-def _waiting(inventory: Inventory, role: Role, target: str = "") -> Iterator[tuple[str, Refusal]]:
-    """Yield the hosts that must run Mesos `target`, or else their desired one, before `role` takes its turn."""
+def _find_hosts_to_upgrade_first(inventory: Inventory, role: Role, target: str = "") -> Iterator[tuple[str, Refusal]]:
+    """Yield each host that must run Mesos `target` (default: its desired one) before `role`, with a refusal."""
     for host, earlier, versions in inventory.of(Component.MESOS):
         version = versions.in_effect(earlier)
         mesos = target or inventory.site.on(host).mesos.version
@@ -107,7 +107,7 @@ def _waiting(inventory: Inventory, role: Role, target: str = "") -> Iterator[tup
             yield host.name, Refusal(cause, hint)
 
 
-def _too_old_for_marathon(inventory: Inventory, marathon: str) -> Iterator[tuple[str, Refusal]]:
+def _find_too_old_mesos(inventory: Inventory, marathon: str) -> Iterator[tuple[str, Refusal]]:
     for host, role, versions in inventory.of(Component.MESOS):
         if refusal := conflict(Component.MARATHON, marathon, {Component.MESOS: versions.in_effect(role)}):
             yield host.name, refusal
@@ -118,7 +118,8 @@ def lacks_cgroups(site: Site, roles: Sequence[Role], versions: HostVersions) -> 
     return "mesos_slave" in roles and versions.cgroup_v2 and not site.mesos.slave.allow_cgroup_v2
 
 
-def _outcome(refusals: Iterator[tuple[str, Refusal]], otherwise: str) -> CheckOutcome:
+def _fail_on_first_refusal(refusals: Iterator[tuple[str, Refusal]], otherwise: str) -> CheckOutcome:
+    """Return a failed outcome for the first refusal; without any, one that holds with the text `otherwise`."""
     for host, refusal in refusals:
         text = f"{host}: {refusal.cause}"
         return CheckOutcome(False, text, hint=refusal.hint, final=True, keeps_hint=refusal.keeps_hint).blaming(host)
@@ -139,11 +140,11 @@ class UpgradeOrder:
 
     def before_package(self, host: str) -> Precondition:
         """Return what must hold before the package on `host` is replaced."""
-        return Precondition(f"it is the turn of {host} in the upgrade", self._on(host)._may_replace)
+        return Precondition(f"it is the turn of {host} in the upgrade", self._for_host(host)._check_replacement)
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return what must hold before `change` of the daemon on `host`. A start activates the installed package."""
-        fits = Precondition(f"the version on {host} fits the cluster", partial(self._on(host)._may_start, host))
+        fits = Precondition(f"the version on {host} fits the cluster", partial(self._for_host(host)._check_start, host))
         conditions = []
         if starts(change) and not change.is_rollback:
             conditions.append(fits)
@@ -151,7 +152,7 @@ class UpgradeOrder:
             conditions.extend(self.then(host, change))
         return conditions
 
-    def _on(self, host: str) -> UpgradeOrder:
+    def _for_host(self, host: str) -> UpgradeOrder:
         return replace(self, site=self.site.on(host))
 
     @property
@@ -167,7 +168,8 @@ class UpgradeOrder:
     def _desired(self) -> str:
         return package_of(self.site, self._component)[1] or ""
 
-    def _ask(self, *roles: Role, also: str = "") -> Inventory:
+    def _read_inventory(self, *roles: Role, also: str = "") -> Inventory:
+        """Read over SSH the versions on the hosts with one of these `roles`, and on the host `also`."""
         members = tuple(host for host in self.site.hosts if host.name == also or set(roles) & set(host.roles))
         if self.hosts is None:
             with Hosts.of(self.site) as hosts:
@@ -177,47 +179,51 @@ class UpgradeOrder:
         members = tuple(host for host in members if host.name in known)
         return Inventory.ask(replace(self.hosts, site=self.site, members=members))
 
-    def _may_replace(self) -> CheckOutcome:
-        inventory = self._ask("mesos_master", "mesos_slave", self.role)
-        return _outcome(self._refusals(inventory, self._desired, upgrades=True), "no host must go first")
+    def _check_replacement(self) -> CheckOutcome:
+        """Check that the package may be replaced now: the hop is allowed, and no other host must go first."""
+        inventory = self._read_inventory("mesos_master", "mesos_slave", self.role)
+        return _fail_on_first_refusal(
+            self._find_refusals(inventory, self._desired, upgrades=True), "no host must go first"
+        )
 
-    def _may_start(self, host: str) -> CheckOutcome:
+    def _check_start(self, host: str) -> CheckOutcome:
+        """Check that the daemon on `host` may start with its installed version, beside the versions of the others."""
         # The slaves of a large cluster are all asked only for a start that changes the version of a master or Marathon.
         peers: Role = "mesos_master" if self.role == "mesos_slave" else self.role
-        inventory = self._ask("mesos_master", peers, also=host)
+        inventory = self._read_inventory("mesos_master", peers, also=host)
         if host not in inventory.hosts:
             return CheckOutcome(False, f"could not read its versions: {inventory.silent.get(host)}", evaluated=False)
         own = inventory.hosts[host]
         upgrades = self.role in own.outdated
         if self.role != "mesos_slave" and (upgrades or (self.role == "mesos_master" and self.role not in own.running)):
-            inventory = self._ask("mesos_master", "mesos_slave", self.role)
+            inventory = self._read_inventory("mesos_master", "mesos_slave", self.role)
         if self.role not in own.running and lacks_cgroups(self.site, (self.role,), own):
             return CheckOutcome(False, CGROUP_V2.cause, hint=CGROUP_V2.hint, final=True)
         target = own.installed.get(self._component)
         if target is None:
             return CheckOutcome(True, "the package is not installed yet")
         if target == UNREADABLE:
-            return _outcome(iter([(host, unreadable(self._component))]), "")
+            return _fail_on_first_refusal(iter([(host, unreadable(self._component))]), "")
         if (target != self._desired or self._is_mixed) and not upgrades and self.role in own.running:
             return CheckOutcome(True, f"it keeps {target}")
-        return _outcome(self._refusals(inventory, target, upgrades), f"{self._component} {target}")
+        return _fail_on_first_refusal(self._find_refusals(inventory, target, upgrades), f"{self._component} {target}")
 
-    def _refusals(self, inventory: Inventory, target: str, upgrades: bool) -> Iterator[tuple[str, Refusal]]:
-        """Yield what keeps a daemon from running `target`. Silent hosts count only if that `upgrades` the daemon."""
+    def _find_refusals(self, inventory: Inventory, target: str, upgrades: bool) -> Iterator[tuple[str, Refusal]]:
+        """Yield each host that keeps the daemon from running `target`. Unreadable hosts count only with `upgrades`."""
         if upgrades:
-            yield from self._unknown_versions(inventory)
+            yield from self._find_unknown_versions(inventory)
         for name, refusal in hop_refusals(inventory, self._component, target):
             # In the middle of an upgrade, a host that has not had its turn may start beside those that have.
             if target == self._desired or inventory.hosts[name].installed.get(self._component) != self._desired:
                 yield name, refusal
         if self.role == "marathon":
-            yield from _too_old_for_marathon(inventory, target)
+            yield from _find_too_old_mesos(inventory, target)
             if upgrades:
-                yield from _waiting(inventory, self.role)
+                yield from _find_hosts_to_upgrade_first(inventory, self.role)
         else:
-            yield from _waiting(inventory, self.role, target)
+            yield from _find_hosts_to_upgrade_first(inventory, self.role, target)
 
-    def _unknown_versions(self, inventory: Inventory) -> Iterator[tuple[str, Refusal]]:
+    def _find_unknown_versions(self, inventory: Inventory) -> Iterator[tuple[str, Refusal]]:
         """Yield a refusal for each host whose version cannot be determined."""
         for name, reason in inventory.silent.items():
             hint = "start the host; if it is lost for good, remove it first (change_members)"
@@ -253,8 +259,9 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
 
 
 def _check_hop(inventory: Inventory, component: Component, desired: str, mode: Mode) -> None:
+    """Record the check that a component can go to `desired` in one hop. Raises CheckFailed, except in verify mode."""
     legs = list(route(pending(inventory)))
-    outcome = _outcome(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
+    outcome = _fail_on_first_refusal(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
     if refusal := unsupported(component, desired):
         outcome = CheckOutcome(False, refusal.cause, hint=refusal.hint, final=True)
     outcome = replace(outcome, table=pd.DataFrame({"route": legs}))
@@ -273,7 +280,7 @@ def upgrades_daemons(inventory: Inventory, role: Role) -> bool:
 
 
 def awaiting_mesos(hosts: Hosts) -> set[str]:
-    """Return the names of those hosts whose package of Mesos chapter 2 or 3 is still to replace, in a plan.
+    """In a plan, return the names of the hosts whose Mesos package chapter 2 or 3 has yet to replace.
 
     In the other modes there are none: their steps go by the package that is installed.
     """

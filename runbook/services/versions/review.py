@@ -1,4 +1,4 @@
-"""What is wrong with the versions of a host: those that are pinned, installed, or about to be installed."""
+"""Find the problems with the pinned, installed and planned versions of a host."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class VersionSurvey:
         versions = HostVersions.read(site, facts)
         zookeeper = zookeeper_jar_version(facts, site.zookeeper.home) if "zookeeper" in host.roles else ""
         unpackaged, refusals = set(), {}
-        for component in _differing(site, host, versions):
+        for component in _find_components_to_install(site, host, versions):
             package, pinned = package_of(site, component)
             units = () if component in versions.installed else _UNITS[component]
             try:
@@ -72,23 +72,26 @@ class VersionSurvey:
             return survey
         if Component.DOCKER in versions.installed:
             return replace(survey, storage=storage_driver(facts))
-        return survey if site.docker.version else replace(survey, newest_docker=_newest_docker(site, facts))
+        return survey if site.docker.version else replace(survey, newest_docker=_find_newest_docker(site, facts))
 
     def installs(self, site: Site, host: HostParameters) -> list[Component]:
         """Return the components whose package a rollout would install or replace."""
         left = {*self.unpackaged, *self.refusals}
-        return [component for component in _differing(site, host, self.versions) if component not in left]
+        return [
+            component for component in _find_components_to_install(site, host, self.versions) if component not in left
+        ]
 
 
-def _differing(site: Site, host: HostParameters, versions: HostVersions) -> Iterator[Component]:
+def _find_components_to_install(site: Site, host: HostParameters, versions: HostVersions) -> Iterator[Component]:
+    """Yield the components of a host whose package is missing, or differs from the pinned version."""
     site = site.on(host)
-    for component in _packaged(host):
+    for component in _list_packaged_components(host):
         installed, (_, pinned) = versions.installed.get(component), package_of(site, component)
         if installed is None or (installed != UNREADABLE and pinned not in (None, installed)):
             yield component
 
 
-def _newest_docker(site: Site, facts: HostFacts) -> Offer:
+def _find_newest_docker(site: Site, facts: HostFacts) -> Offer:
     try:
         return yum.newest(facts, site.docker.package, site.saved_software)
     except FactUnknown as error:
@@ -110,7 +113,7 @@ def require_installable(hosts: Hosts) -> None:
 
 
 def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:
-    """Return the version of Mesos that starts tasks with the Docker of a host; nothing if none does."""
+    """Return `{MESOS: version}` if the host's slave starts tasks with Docker; otherwise an empty mapping."""
     site = site.on(host)
     starts_tasks = "mesos_slave" in host.roles and "docker" in site.mesos.slave.containerizers.split(",")
     return {Component.MESOS: site.mesos.version} if starts_tasks else {}
@@ -131,7 +134,7 @@ def review(
     """
     site = site.on(host)
     own = Inventory(site, {host.name: survey.versions})
-    hops, refusals = pending(own), [*_refusals(site, host, survey, own)]
+    hops, refusals = pending(own), [*_find_refusals(site, host, survey, own)]
     way = f"route: {'; '.join(route(cluster))}" if hops else ""
     for component, refusal in dict.fromkeys(refusals):
         evidence = f"{refusal.cause}; {way}" if component in hops.keys() - survey.refusals else refusal.cause
@@ -139,21 +142,23 @@ def review(
     if hops and not refusals:
         hint = "review the plan, and approve its gates"
         yield Finding(host.name, f"upgrade of {', '.join(hops)}", way, hint, Severity.WARNING)
-    yield from _unexpected_zookeeper(site, host, survey)
-    for component, version in _of_images(site, host):
+    yield from _warn_of_other_zookeeper(site, host, survey)
+    for component, version in _list_image_versions(site, host):
         if component is Component.MARIADB and (untried := unsupported(component, version)):
             yield Finding(host.name, component, f"MariaDB {version} was never tried", untried.hint, Severity.WARNING)
-    yield from _unproved(site, host, survey, refused={component for component, _ in refusals})
+    yield from _warn_of_untested_versions(site, host, survey, refused={component for component, _ in refusals})
 
 
-def _unproved(site: Site, host: HostParameters, survey: VersionSurvey, refused: set[Component]) -> Iterator[Finding]:
+def _warn_of_untested_versions(
+    site: Site, host: HostParameters, survey: VersionSurvey, refused: set[Component]
+) -> Iterator[Finding]:
     """Yield a warning for each version, installed or desired, that never ran under the runbook and is not refused."""
-    used = _of_images(site, host)
+    used = _list_image_versions(site, host)
     if "zookeeper" in host.roles:
-        used.append((Component.ZOOKEEPER, _jar(site, survey) or site.zookeeper.version or ""))
-    for component in _packaged(host):
+        used.append((Component.ZOOKEEPER, _find_zookeeper_version(site, survey) or site.zookeeper.version or ""))
+    for component in _list_packaged_components(host):
         used.append((component, survey.versions.installed.get(component, "")))
-        used.append((component, _target(site, component, survey)))
+        used.append((component, _predict_version(site, component, survey)))
     for component, version in dict.fromkeys((component, version.partition("-")[0]) for component, version in used):
         if component not in refused and is_only_read(component, version):
             evidence = f"{component} {version} was never run with the runbook: only its source was read"
@@ -161,48 +166,51 @@ def _unproved(site: Site, host: HostParameters, survey: VersionSurvey, refused: 
             yield Finding(host.name, f"proof of {component}", evidence, hint, Severity.WARNING)
 
 
-def _packaged(host: HostParameters) -> list[Component]:
+def _list_packaged_components(host: HostParameters) -> list[Component]:
     return list(dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED))
 
 
-def _target(site: Site, component: Component, survey: VersionSurvey) -> str:
+def _predict_version(site: Site, component: Component, survey: VersionSurvey) -> str:
     """Return the version that a host has after a rollout; empty if it is unknown."""
     _, pinned = package_of(site, component)
     newest = survey.newest_docker.version if survey.newest_docker and component is Component.DOCKER else ""
     return pinned or survey.versions.installed.get(component) or newest
 
 
-def _refusals(
+def _find_refusals(
     site: Site, host: HostParameters, survey: VersionSurvey, own: Inventory
 ) -> Iterator[tuple[Component, Refusal]]:
+    """Yield each component whose version is refused on a host, with the reason."""
     versions = own.hosts[host.name]
-    for component in _packaged(host):
-        for refusal in _package_refusals(site, host, survey, own, component):
+    for component in _list_packaged_components(host):
+        for refusal in _find_package_refusals(site, host, survey, own, component):
             yield component, refusal
     is_proved = survey.has_slave and Component.MESOS not in survey.installs(site, host)
     if lacks_cgroups(site, host.roles, versions) and not is_proved:
         yield Component.MESOS, CGROUP_V2
-    others = [pair for pair in _of_images(site, host) if pair[0] is not Component.MARIADB]
+    others = [pair for pair in _list_image_versions(site, host) if pair[0] is not Component.MARIADB]
     if "zookeeper" in host.roles:
         others += [
-            (Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(site, survey)) if version
+            (Component.ZOOKEEPER, version)
+            for version in (site.zookeeper.version, _find_zookeeper_version(site, survey))
+            if version
         ]
     for component, version in others:
         if lack_of_support := unsupported(component, version):
             yield component, lack_of_support
 
 
-def _package_refusals(
+def _find_package_refusals(
     site: Site, host: HostParameters, survey: VersionSurvey, own: Inventory, component: Component
 ) -> list[Refusal]:
-    """Return what keeps a host from getting the desired package of a component."""
+    """Return the reasons why a host cannot get the desired package of a component."""
     if component in survey.refusals:
         return [survey.refusals[component]]
     if component in survey.unpackaged:
         return []
     package, _ = package_of(site, component)
     installed = own.hosts[host.name].installed.get(component, "")
-    target = _target(site, component, survey)
+    target = _predict_version(site, component, survey)
     if not target:
         return [unknown_newest(package, survey.newest_docker)] if survey.newest_docker else []
     refusals: list[Refusal | None] = [refusal for _, refusal in hop_refusals(own, component, target)]
@@ -223,21 +231,21 @@ def unfit(site: Site, host: HostParameters, component: Component, version: str) 
     return unsupported(component, version) or conflict(component, version, others)
 
 
-def _of_images(site: Site, host: HostParameters) -> list[tuple[Component, str]]:
+def _list_image_versions(site: Site, host: HostParameters) -> list[tuple[Component, str]]:
     """Return the versions that the names of the images of a host's registry and MySQL reveal."""
     keys = [site.registry.image] if "registry" in host.roles else []
     keys += [site.mysql.image] if "mesos_slave" in host.roles else []
     return [known for key in keys if key in site.images and (known := of_image(site.images[key].tag))]
 
 
-def _jar(site: Site, survey: VersionSurvey) -> str:
+def _find_zookeeper_version(site: Site, survey: VersionSurvey) -> str:
     """Return the version of the installed ZooKeeper, or else of the one that chapter 1 will install."""
     archive = site.artifacts.get(site.zookeeper.artifact)
     return survey.zookeeper or (zookeeper_archive.version(archive.file) if archive else "")
 
 
-def _unexpected_zookeeper(site: Site, host: HostParameters, survey: VersionSurvey) -> Iterator[Finding]:
-    expected, installed = site.zookeeper.version, _jar(site, survey)
+def _warn_of_other_zookeeper(site: Site, host: HostParameters, survey: VersionSurvey) -> Iterator[Finding]:
+    expected, installed = site.zookeeper.version, _find_zookeeper_version(site, survey)
     if "zookeeper" not in host.roles or not expected or not version_numbers(expected):
         return
     if not installed or is_older(installed, expected) or is_older(expected, installed):

@@ -106,7 +106,7 @@ class Hop:
                 cause = f"{self}: {version!r} is not a version, so the change cannot be judged"
                 return Refusal(cause, f"make this change by hand ({GUIDE})")
         if is_older(self.desired, self.current):
-            return self._downgrade()
+            return self._refuse_downgrade()
         if skipped := self.skipped:
             cause = f"{self} skips {dotted(skipped[0])}: {STATIONS[self.component][skipped[0]]}"
             route = ", then ".join(map(str, self.legs))
@@ -157,7 +157,8 @@ class Hop:
             notes.append("the runbook cannot undo it")
         return notes
 
-    def _downgrade(self) -> Refusal | None:
+    def _refuse_downgrade(self) -> Refusal | None:
+        """Return the refusal of this downgrade if the older version may not read the newer data; else None."""
         newer, older = line(self.current), line(self.desired)
         match self.component:
             case Component.MESOS if older < newer:

@@ -58,8 +58,8 @@ def gated(change: Change, hop: Hop, effect: str) -> Change:
     return change.with_gate(UPGRADE, "; ".join([f"{hop}: {effect}", *hop.notes]))
 
 
-def _before_upgrade(order: UpgradeOrder, host: str, change: Change) -> Sequence[Precondition]:
-    """A package is replaced only if the restart that follows is possible, so that the two stay together."""
+def _list_upgrade_preconditions(order: UpgradeOrder, host: str, change: Change) -> Sequence[Precondition]:
+    """Return the preconditions of an upgrade: the order of the hosts, and those of the restart that follows."""
     if UPGRADE not in change.gates:
         return ()
     return order.before_package(host), *(order.then(host, _RESTART) if order.then else ())
@@ -80,6 +80,7 @@ class MesosPackage(Package):
         return super().touches | {package_mark(self.name)}
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the package's change, gated if it is an upgrade; or None. Raises StepFailed for a refused version."""
         if (change := super().plan_on(host, pending)) is None or change.kept:
             return change
         hop = Hop(Component.MESOS, installed_version(host, self.name), self.version or "")
@@ -91,7 +92,9 @@ class MesosPackage(Package):
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         is_master = any(master.name == host for master in self.order.site.having("mesos_master"))
-        return _before_upgrade(self.order if is_master else replace(self.order, role="mesos_slave"), host, change)
+        return _list_upgrade_preconditions(
+            self.order if is_master else replace(self.order, role="mesos_slave"), host, change
+        )
 
     def script(self, change: Change) -> str:
         return (keep_setup(self.name) if UPGRADE in change.gates else "") + super().script(change)
@@ -111,6 +114,7 @@ class MarathonPackage(Rpm):
         return super().touches | {package_mark(self.package)}
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the package's change, gated if it is an upgrade; or None. Raises StepFailed for a refused version."""
         if (change := super().plan_on(host, pending)) is None or change.kept:
             return change
         if self.sha256 == UNKNOWN_SHA256:  # only `verify` gets here: the chapter refuses the other modes
@@ -122,7 +126,7 @@ class MarathonPackage(Rpm):
         return gated(change, hop, "the instances restart one at a time, the leader last") if hop.current else change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
-        return _before_upgrade(self.order, host, change)
+        return _list_upgrade_preconditions(self.order, host, change)
 
     def script(self, change: Change) -> str:
         message = quote(f"{self.file.name} does not contain marathon.version {self.version}, but")

@@ -126,7 +126,8 @@ class Conflict:
     source: str
 
 
-def _needs_mesos(marathon: VersionRange, newest_refused: tuple[int, ...], needed: str) -> Conflict:
+def _define_mesos_conflict(marathon: VersionRange, newest_refused: tuple[int, ...], needed: str) -> Conflict:
+    """Return the conflict of the versions `marathon` with Mesos up to `newest_refused`."""
     return Conflict(
         Component.MARATHON,
         marathon,
@@ -148,9 +149,9 @@ CONFLICTS = (
         hint="set docker.version to 25 or earlier",
         source="Mesos, src/docker/docker.cpp; Docker, docs/deprecated.md",
     ),
-    _needs_mesos(VersionRange((1, 3), (1, 3)), (0, 28), "1.0"),
-    _needs_mesos(VersionRange((1, 4), (1, 6)), (1, 0), "1.1"),
-    _needs_mesos(VersionRange((1, 7)), (1, 4), "1.5"),
+    _define_mesos_conflict(VersionRange((1, 3), (1, 3)), (0, 28), "1.0"),
+    _define_mesos_conflict(VersionRange((1, 4), (1, 6)), (1, 0), "1.1"),
+    _define_mesos_conflict(VersionRange((1, 7)), (1, 4), "1.5"),
 )
 
 CGROUP_V2 = Refusal(

@@ -122,7 +122,7 @@ def contained(image: str, *names: str) -> ModelHost:
 
 def judged_by_guard(kind: type[HostDaemon], host: ModelHost, patch: pytest.MonkeyPatch) -> Finding:
     on_models(patch, lambda _: host)
-    patch.setattr(UpgradeOrder, "_may_start", lambda *_: CheckOutcome(True, ""))
+    patch.setattr(UpgradeOrder, "_check_start", lambda *_: CheckOutcome(True, ""))
     with ModelCluster(SITE, {"node1": host}, derived=(refused_start,), patience=None) as cluster:
         (finding,) = cluster.found(starting.down(kind), "node1")
     return finding
@@ -189,7 +189,7 @@ def test_an_apply_is_not_withheld_for_what_it_repairs(
 ) -> None:
     host = install_mesos(ModelHost(), "mesos-master", {"quorum": "1", "work_dir": "/w"})
     on_models(monkeypatch, lambda _: host)
-    monkeypatch.setattr(UpgradeOrder, "_may_start", lambda *_: CheckOutcome(True, ""))
+    monkeypatch.setattr(UpgradeOrder, "_check_start", lambda *_: CheckOutcome(True, ""))
     monkeypatch.setattr(MasterGuard, "_check_can_spare", lambda *_: spared)
     with ModelCluster(SITE, {"node1": host}, derived=(refused_apply,), patience=None) as cluster:
         finding = MasterDaemon.unless_refused(cluster, APPLY, "node1", is_alone)
