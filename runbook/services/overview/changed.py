@@ -1,4 +1,4 @@
-"""What has changed in the parts that are not well: their differences from the parameters, and their last errors.
+"""Compare the unhealthy parts of a cluster with the parameters, and find their last errors.
 
 That covers troubles for which there is no rule. A difference is only a guess at the cause.
 
@@ -82,12 +82,15 @@ class Comparison:
 
 
 def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnosis: Diagnosis) -> list[Comparison]:
-    """Compare the suspects among the unwell parts with the parameters. Changes nothing, and raises nothing."""
+    """Return how the suspect hosts and apps of unhealthy parts differ from the parameters. Changes nothing.
+
+    Errors are not raised, but listed in `not_compared`.
+    """
     if {finding.id for finding in diagnosis.roots} == {NO_ACCESS_ID}:
         parts = [part for part in parts if part.state is not Severity.UNKNOWN]  # nothing shows that these are unwell
     unwell = [part for part in parts if part.is_unwell and part.members]  # without members, it could not be asked
-    suspects = (suspect for part in unwell for suspect in _suspects(cluster, part, diagnosis))
-    comparisons = run_concurrently(partial(_compared, cluster), dict.fromkeys(suspects))
+    suspects = (suspect for part in unwell for suspect in _select_suspects(cluster, part, diagnosis))
+    comparisons = run_concurrently(partial(_compare_suspect, cluster), dict.fromkeys(suspects))
     ill = {(part.part, name) for part in unwell for name in part.ill}
     for comparison in comparisons:
         if diagnosis.has_cause and not comparison.differences and (comparison.part, comparison.subject) not in ill:
@@ -95,8 +98,11 @@ def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnos
     return comparisons
 
 
-def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -> Iterator[tuple[Area, str]]:
-    """Yield the members of a part that are ill or have a finding. The less is known, the more others follow."""
+def _select_suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -> Iterator[tuple[Area, str]]:
+    """Yield the area and name of each app or host to compare for an unhealthy part.
+
+    Those that are unhealthy or have a finding come first. Without a known root cause, other hosts follow.
+    """
     site, area = cluster.site, Area(part.part)
     named = [*part.ill, *(name for finding in diagnosis.roots for name in (finding.subject, *finding.involves))]
     declared = set(map(app_id, declared_instances(site)))
@@ -110,23 +116,23 @@ def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -
     elif area is Area.APPS and not has_root_cause:
         areas.append(Area.SLAVES)  # their attributes and resources decide whether a task fits
     for other in areas:
-        names = [name for name in _hosts_of(cluster, other) if name not in diagnosis.without_login]
+        names = [name for name in _list_area_hosts(cluster, other) if name not in diagnosis.without_login]
         if has_root_cause:
             names = [name for name in names if name in named]
         names.sort(key=lambda name: name not in named)
         yield from ((other, name) for name in names[:COMPARED])
     for other in _find_followed_areas(diagnosis):
-        names = [name for name in _hosts_of(cluster, other) if name not in diagnosis.without_login]
+        names = [name for name in _list_area_hosts(cluster, other) if name not in diagnosis.without_login]
         yield from ((other, name) for name in names[:COMPARED])
 
 
 def _find_followed_areas(diagnosis: Diagnosis) -> list[Area]:
-    """Return the areas that may cause a root although they answer, as an empty registry causes a missing image."""
+    """Return the areas that can cause a root finding while they answer, such as an empty registry."""
     roots = {finding.id for finding in diagnosis.roots}
     return [cause.follows for cause in causes_of() if cause.follows and cause.id in roots]
 
 
-def _hosts_of(cluster: ClusterReading, area: Area) -> list[str]:
+def _list_area_hosts(cluster: ClusterReading, area: Area) -> list[str]:
     """Return the hosts on which an area has steps."""
     site, role = cluster.site, ROLE[area]
     if role is None or area is Area.APPS or not site.having(role):
@@ -136,14 +142,15 @@ def _hosts_of(cluster: ClusterReading, area: Area) -> list[str]:
     return [host.name for host in site.having(role)]
 
 
-def _compared(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comparison:
+def _compare_suspect(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comparison:
+    """Return the comparison of one host or app. Errors are not raised, but listed in `not_compared`."""
     comparison = Comparison(*suspect)
     try:
         if comparison.part is Area.APPS:
             _compare_app(cluster, comparison)
         else:
             _compare_host(cluster, comparison)
-            comparison.last_error = _last_error(cluster, comparison.part, comparison.subject)
+            comparison.last_error = _find_last_error(cluster, comparison.part, comparison.subject)
     except RunbookError as error:
         comparison.not_compared.append(mask(error.message))
     except Exception as error:  # noqa: BLE001 - as for rules: an odd answer must not hide the causes that were found
@@ -152,8 +159,9 @@ def _compared(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comparison:
 
 
 def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
+    """Verify the area's steps on a host, and add what differs or was not compared to `comparison`."""
     hosts = cluster.hosts.verifying(cluster.host).only(comparison.subject).despite_read_only().for_daemons()
-    site = _as_applied(hosts, comparison.part)
+    site = _build_applied_site(hosts, comparison.part)
     sections = [
         item for item in compared_sections(site, replace(hosts, site=site), {}) if comparison.part in item.areas
     ]
@@ -174,8 +182,8 @@ def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
                 comparison.not_compared.append(f"{result.step}: {summary}")
 
 
-def _as_applied(hosts: Hosts, area: Area) -> Site:
-    """Return the site as the area's chapter would apply it, so that a setting which we take back is not foreign."""
+def _build_applied_site(hosts: Hosts, area: Area) -> Site:
+    """Return the site as the area's chapter would apply it, so that reverted settings do not count as foreign."""
     if area not in _CHAPTERS:
         return hosts.site
     try:
@@ -184,7 +192,7 @@ def _as_applied(hosts: Hosts, area: Area) -> Site:
         return hosts.site
 
 
-def _last_error(cluster: ClusterReading, area: Area, host: str) -> str:
+def _find_last_error(cluster: ClusterReading, area: Area, host: str) -> str:
     """Return the last error that a daemon has logged since its start; empty if there is none."""
     if area not in _DAEMONS:
         return ""
@@ -195,6 +203,7 @@ def _last_error(cluster: ClusterReading, area: Area, host: str) -> str:
 
 
 def _compare_app(cluster: ClusterReading, comparison: Comparison) -> None:
+    """Compare an app in Marathon with the parameters. Add its differences and last failure to `comparison`."""
     site, name = cluster.site, comparison.subject
     if name == app_id(site.mysql.app) and site.mysql.image in site.images:
         desired = mysql_app(site, slave_hostname(site))

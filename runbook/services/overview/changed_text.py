@@ -22,13 +22,14 @@ def comparison_lines(comparisons: Sequence[Comparison]) -> Iterator[str]:
         yield "Compared with the parameters:"
     subjects: dict[tuple[str, tuple[str, ...]], list[str]] = {}
     for comparison in sorted(comparisons, key=lambda comparison: not comparison.differences):
-        subjects.setdefault((comparison.part, tuple(_details(comparison))), []).append(comparison.subject)
+        subjects.setdefault((comparison.part, tuple(_describe_comparison(comparison))), []).append(comparison.subject)
     for (part, (verdict, *details)), names in subjects.items():
         yield f"  {first(names, 5)} ({part}): {verdict}"
         yield from (f"    {first_line(line)}" for line in details)
 
 
-def _details(comparison: Comparison) -> Iterator[str]:
+def _describe_comparison(comparison: Comparison) -> Iterator[str]:
+    """Yield a verdict, then lines for the first differences, for what was not compared, and the last error."""
     if comparison.differences:
         yield plural(len(comparison.differences), "difference")
     elif comparison.not_compared:
@@ -36,7 +37,7 @@ def _details(comparison: Comparison) -> Iterator[str]:
     else:
         yield "no difference"
     for difference in comparison.differences[:STEPS]:
-        yield from _difference(difference)
+        yield from _describe_difference(difference)
     if len(comparison.differences) > STEPS:
         yield "--json has the other differences"
     if comparison.not_compared:
@@ -45,8 +46,8 @@ def _details(comparison: Comparison) -> Iterator[str]:
         yield f"last error: {comparison.last_error}"
 
 
-def _difference(difference: StepDifference) -> Iterator[str]:
-    """Yield the changed lines of a diff. The summary names an action, which could be taken for advice."""
+def _describe_difference(difference: StepDifference) -> Iterator[str]:
+    """Yield the changed lines of a diff. The summary, which reads like advice, is used only without a usable diff."""
     signed = [line for line in difference.diff.splitlines() if line.startswith(("-", "+"))]
     lines = [line for line in signed if not line.startswith(("--- ", "+++ "))]
     if difference.is_foreign or not lines:

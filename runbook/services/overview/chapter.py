@@ -47,11 +47,11 @@ def versions(site: Site, host: HostFacts) -> dict[str, str]:
     readers: dict[str, Callable[[], str | None]] = {
         "OS": lambda: os_release(host).get("PRETTY_NAME"),
         "kernel": lambda: host.need(Uname()).kernel,
-        "ZooKeeper": lambda: _zookeeper_version(site, host),
-        "mesos": lambda: _program_version(host, _MESOS),
+        "ZooKeeper": lambda: _read_zookeeper_version(site, host),
+        "mesos": lambda: _read_program_version(host, _MESOS),
         "marathon": lambda: next((package.version.rpartition("-")[0] for package in host.existing([marathon])), None),
-        "docker": lambda: _program_version(host, _DOCKER),
-        "registry": lambda: _registry_image(site, host),
+        "docker": lambda: _read_program_version(host, _DOCKER),
+        "registry": lambda: _find_registry_image(site, host),
     }
     installed = {}
     for name, read in readers.items():
@@ -62,8 +62,8 @@ def versions(site: Site, host: HostFacts) -> dict[str, str]:
     return installed
 
 
-def _zookeeper_version(site: Site, host: HostFacts) -> str | None:
-    """The document searches the log. Rotation removes those lines, and then the name of the jar counts."""
+def _read_zookeeper_version(site: Site, host: HostFacts) -> str | None:
+    """Return ZooKeeper's version from its log, as the 2016 guide does, or else from its jar; None if not installed."""
     if not has_zookeeper(site, host):
         return None
     files = matching_files(host, f"{site.zookeeper.log_dir}/*zookeeper*.log")
@@ -74,7 +74,8 @@ def _zookeeper_version(site: Site, host: HostFacts) -> str | None:
     return zookeeper_jar_version(host, site.zookeeper.home) or "installed, never started"
 
 
-def _program_version(host: HostFacts, program: ProgramVersion) -> str | None:
+def _read_program_version(host: HostFacts, program: ProgramVersion) -> str | None:
+    """Return the version that a program prints; None if it is missing. Raises FactUnknown if it hangs."""
     try:
         line = host.value(program)
     except FactUnknown as error:
@@ -84,7 +85,7 @@ def _program_version(host: HostFacts, program: ProgramVersion) -> str | None:
     return line and re.sub(r"^Docker version (\S+?),? .*", r"\1", line.removeprefix("mesos "))
 
 
-def _registry_image(site: Site, host: HostFacts) -> str | None:
+def _find_registry_image(site: Site, host: HostFacts) -> str | None:
     containers = host.value(AllContainers()) or ()
     return next((container.image for container in containers if container.name == site.registry.container), None)
 
@@ -97,7 +98,7 @@ def agreement(address: str, own: Sequence[str]) -> str:
 
 
 def readiness(result: preflight.Preflight, hosts: Hosts) -> CheckOutcome:
-    """Return whether preflight found none of `hosts` with a problem. No chapter repairs one."""
+    """Check that preflight found no problem on any of `hosts`. No chapter repairs such a problem."""
     names = {host.name for host in hosts}
     problems = [finding for finding in result.having(Severity.PROBLEM) if finding.subject in names]
     if not problems and (unknown := [finding for finding in result.unevaluated if finding.subject in names]):

@@ -86,28 +86,28 @@ def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = Fals
     verifies: nothing is going to be changed, so a host that cannot be changed is only not evaluated.
     """
     skews = [report.skew for report in reports if report.output.ok]
-    surveys = _from_each(reports, lambda report: VersionSurvey.read(site, report.host, report.facts))
+    surveys = _read_from_each_host(reports, lambda report: VersionSurvey.read(site, report.host, report.facts))
     hops = pending(Inventory(site, {name: survey.versions for name, survey in surveys.items()}))
-    identities = _from_each(reports, lambda report: report.machine.identity)
+    identities = _read_from_each_host(reports, lambda report: report.machine.identity)
     listed = {identities.get(report.host.name): report.host for report in reversed(reports)}
     checks: dict[str, Check] = {
-        "clock": lambda site, report: _clock(report, skews),
-        "system": _system,
-        "memory": _memory,
-        "disk": _disk,
-        "systemd": partial(_systemd, verifies=verifies),
-        "tools": _tools,
-        "docker": _docker,
-        "versions": lambda site, report: _versions(site, report, hops),
-        "address": lambda site, report: _address(report, listed[report.machine.identity]),
-        "ports": _ports,
-        "reach": _reach,
+        "clock": lambda site, report: _check_clock(report, skews),
+        "system": _check_system,
+        "memory": _check_memory,
+        "disk": _check_disk,
+        "systemd": partial(_check_systemd, verifies=verifies),
+        "tools": _check_tools,
+        "docker": _check_docker,
+        "versions": lambda site, report: _check_versions(site, report, hops),
+        "address": lambda site, report: _check_address(report, listed[report.machine.identity]),
+        "ports": _check_ports,
+        "reach": _check_reach,
     }
     if site.saved_software:
-        checks["software"] = _software
+        checks["software"] = _check_software
     results: dict[str, tuple[Finding, ...]] = {}
     read_only = {host.name for host in site.hosts if host.read_only}
-    for findings in run_concurrently(partial(_findings, site, checks), reports):
+    for findings in run_concurrently(partial(_run_checks, site, checks), reports):
         for name, finding in findings.items():
             if finding.severity is Severity.PROBLEM and finding.subject in read_only:  # no chapter fails there
                 finding = replace(finding, severity=Severity.WARNING)
@@ -115,8 +115,8 @@ def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = Fals
     return results
 
 
-def _from_each(reports: Sequence[HostReport], read: Callable[[HostReport], T]) -> dict[str, T]:
-    """Return what the checks compare between hosts. Unknown hosts are left out: their checks show the cause."""
+def _read_from_each_host(reports: Sequence[HostReport], read: Callable[[HostReport], T]) -> dict[str, T]:
+    """Return the result of `read` by host name. Hosts that cannot be read are omitted: their checks show why."""
 
     def attempt(report: HostReport) -> tuple[str, T] | None:
         try:
@@ -127,8 +127,9 @@ def _from_each(reports: Sequence[HostReport], read: Callable[[HostReport], T]) -
     return dict(filter(None, run_concurrently(attempt, [report for report in reports if report.output.ok])))
 
 
-def _findings(site: Site, checks: Mapping[str, Check], report: HostReport) -> dict[str, Finding]:
-    findings = {**_login(report), **dict.fromkeys(checks, report.unknown())}
+def _run_checks(site: Site, checks: Mapping[str, Check], report: HostReport) -> dict[str, Finding]:
+    """Return the finding of each check for one host, by name. After a failed login, the others are unknown."""
+    findings = {**_check_login(report), **dict.fromkeys(checks, report.unknown())}
     if not report.output.ok:
         return findings
     for name, check in checks.items():
@@ -154,12 +155,12 @@ _REFUSALS: Mapping[type, tuple[str, str]] = {
 }
 
 
-def _login(report: HostReport) -> dict[str, Finding]:
+def _check_login(report: HostReport) -> dict[str, Finding]:
     """Check connection, host key, login and sudo. After the first failure, the remaining results are unknown."""
     ssh = report.host.ssh
     become = "root" if ssh.become == "none" else "sudo"
     good = {"reached": "yes", "host key": "known", "login": ssh.user, "sudo": become}
-    failed, finding = _failed_stage(report)
+    failed, finding = _find_failed_stage(report)
     results: dict[str, Finding] = {}
     for stage, summary in good.items():
         if stage == failed:
@@ -171,7 +172,7 @@ def _login(report: HostReport) -> dict[str, Finding]:
     return results
 
 
-def _failed_stage(report: HostReport) -> tuple[str, Finding]:
+def _find_failed_stage(report: HostReport) -> tuple[str, Finding]:
     """Return the stage of the login that failed, and its finding. The stage is empty if none did."""
     if error := report.output.error:
         stage, cause = _REFUSALS.get(type(error), ("reached", "no"))
@@ -189,7 +190,8 @@ def _failed_stage(report: HostReport) -> tuple[str, Finding]:
     return "", report.unknown()
 
 
-def _clock(report: HostReport, skews: Sequence[float]) -> Finding:
+def _check_clock(report: HostReport, skews: Sequence[float]) -> Finding:
+    """Check that the host's clock is within 1 s of this machine's. `skews`: the offsets of all hosts."""
     skew = report.skew
     if abs(skew) < 1:
         return report.ok(f"within {max(0.1, *map(abs, ahead(report.output))):.1f} s")
@@ -201,7 +203,8 @@ def _clock(report: HostReport, skews: Sequence[float]) -> Finding:
     return (report.problem if abs(skew) > 60 else report.warning)(cause, evidence, hint)
 
 
-def _system(site: Site, report: HostReport) -> Finding:
+def _check_system(site: Site, report: HostReport) -> Finding:
+    """Check the operating system. Warn of one with rpm that is not CentOS or RHEL 7."""
     release = os_release(report.facts)
     name, version = release.get("ID", ""), release.get("VERSION_ID", "")
     system = release.get("PRETTY_NAME", "unknown").removesuffix(" (Core)")
@@ -213,7 +216,8 @@ def _system(site: Site, report: HostReport) -> Finding:
     return report.warning(system, evidence, "use yum repositories and RPM files that are built for this system")
 
 
-def _systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
+def _check_systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
+    """Check that systemd manages the host if its roles need that. Warn of firewalld and of failed units."""
     answer = report.facts[SystemState()]
     state = answer.value if isinstance(answer, Found) else ""
     is_up = state in ("running", "starting", "degraded")
@@ -256,7 +260,8 @@ def _runs_its_daemons(report: HostReport) -> bool:
     return "docker" not in roles or bool(docker_daemon(report.facts))
 
 
-def _memory(site: Site, report: HostReport) -> Finding:
+def _check_memory(site: Site, report: HostReport) -> Finding:
+    """Check that the host has the memory that its roles need. If all its daemons run, a lack only warns."""
     capacity = report.facts.need(Capacity())
     available = capacity.memory >> 20
     required = sum(ROLES[role].memory for role in report.host.roles)
@@ -268,7 +273,7 @@ def _memory(site: Site, report: HostReport) -> Finding:
     return add(summary, evidence, "add memory, or move roles to other hosts")
 
 
-def _disk(site: Site, report: HostReport) -> Finding:
+def _check_disk(site: Site, report: HostReport) -> Finding:
     """Check that each filesystem has enough free space for all required directories on it."""
     required: dict[str, float] = {}
     free: dict[str, float] = {}
@@ -285,7 +290,8 @@ def _disk(site: Site, report: HostReport) -> Finding:
     return add(summary, evidence, "free space, or choose other directories in the parameters")
 
 
-def _tools(site: Site, report: HostReport) -> Finding:
+def _check_tools(site: Site, report: HostReport) -> Finding:
+    """Check that the host has the programs that its roles need, and runs no managed daemon in a container."""
     if containers := report.containers(site):
         if report.host.read_only:
             return report.ok("in containers")
@@ -305,7 +311,7 @@ def _tools(site: Site, report: HostReport) -> Finding:
     if missing:
         names = ", ".join(missing)
         return report.problem(f"no {names}", f"missing: {names}", "install the missing programs")
-    if "zookeeper" in roles and (finding := _zookeeper(site, report)):
+    if "zookeeper" in roles and (finding := _check_zookeeper(site, report)):
         return finding
     if not report.has("ss"):
         evidence = "without ss the owner of a port cannot be determined"
@@ -316,7 +322,7 @@ def _tools(site: Site, report: HostReport) -> Finding:
     return report.ok("complete")
 
 
-def _zookeeper(site: Site, report: HostReport) -> Finding | None:
+def _check_zookeeper(site: Site, report: HostReport) -> Finding | None:
     """Check that ZooKeeper is installed, or can be, and writes its files to the directories in the parameters.
 
     Return None if nothing is wrong.
@@ -339,7 +345,7 @@ def _zookeeper(site: Site, report: HostReport) -> Finding | None:
     return report.warning("zookeeper-env.sh", evidence, "; ".join(hints))
 
 
-def _software(site: Site, report: HostReport) -> Finding:
+def _check_software(site: Site, report: HostReport) -> Finding:
     """Check that the packages of the parameter `software` fit the host, and name what their backup could not save."""
     software = site.saved_software
     assert software is not None
@@ -361,8 +367,8 @@ def _software(site: Site, report: HostReport) -> Finding:
 # versions
 
 
-def _versions(site: Site, report: HostReport, hops: Mapping[Component, Hop]) -> Finding:
-    """Join the problems of a host's versions to one finding; without problems, join the warnings."""
+def _check_versions(site: Site, report: HostReport, hops: Mapping[Component, Hop]) -> Finding:
+    """Return one finding with all problems of a host's versions; without problems, with all warnings."""
     findings = list(review(site, report.host, VersionSurvey.read(site, report.host, report.facts), hops))
     findings = [finding for finding in findings if finding.severity is Severity.PROBLEM] or findings
     if not findings:
@@ -375,7 +381,8 @@ def _versions(site: Site, report: HostReport, hops: Mapping[Component, Hop]) -> 
 # Docker
 
 
-def _docker(site: Site, report: HostReport) -> Finding:
+def _check_docker(site: Site, report: HostReport) -> Finding:
+    """Check that Docker's package has no conflict, that the images have space, and that overlay is usable."""
     if "docker" not in report.host.roles:
         return report.ok("not needed")
     survey = VersionSurvey.read(site, report.host, report.facts)
@@ -385,23 +392,23 @@ def _docker(site: Site, report: HostReport) -> Finding:
         installed = [(installed_docker(report.facts, site.docker.package) or ("not installed",))[0]]
     else:
         installed = [package.name for package in report.facts.existing(docker_rivals(site))]
-        if conflict := _docker_conflict(site.docker.package, site.docker.version, installed, report):
+        if conflict := _find_docker_conflict(site.docker.package, site.docker.version, installed, report):
             return conflict
     short = [
         f"{required:.1f} GB required at {mount} for archives and images, {free:.1f} GB free"
-        for mount, (required, free) in _space_for_images(site, report).items()
+        for mount, (required, free) in _measure_image_space(site, report).items()
         if required > free
     ]
     if short:
         return report.problem("no space for images", "; ".join(short), "free space there")
-    if reason := _without_overlay(site, report):
+    if reason := _explain_missing_overlay(site, report):
         evidence = f"{reason}: Docker then stores images in loop files, which are slow and fill up unnoticed"
         return report.warning("no overlay", evidence, f"use XFS with ftype=1 or ext4 for {DOCKER_ROOT}")
     packages = [package for package in installed if package not in DOCKER_POLICIES]
     return report.ok(packages[0] if packages else "to be installed")
 
 
-def _without_overlay(site: Site, report: HostReport) -> str:
+def _explain_missing_overlay(site: Site, report: HostReport) -> str:
     """Return why Docker cannot use the storage driver overlay; empty if it can."""
     is_loaded = "overlay" in (text_of(report.facts, FILE_SYSTEMS.path) or "").split()
     if not is_loaded and not report.facts.need(LoadableModule("overlay")):
@@ -412,7 +419,9 @@ def _without_overlay(site: Site, report: HostReport) -> str:
     return ""
 
 
-def _docker_conflict(package: str, version: str | None, installed: Sequence[str], report: HostReport) -> Finding | None:
+def _find_docker_conflict(
+    package: str, version: str | None, installed: Sequence[str], report: HostReport
+) -> Finding | None:
     """Return a finding if installed software prevents the installation of Docker's package, otherwise None."""
     others = [name for name in installed if name not in DOCKER_POLICIES]
     policies = [name for name in installed if name in DOCKER_POLICIES]
@@ -438,7 +447,7 @@ def _docker_conflict(package: str, version: str | None, installed: Sequence[str]
     return None
 
 
-def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, float]]:
+def _measure_image_space(site: Site, report: HostReport) -> dict[str, tuple[float, float]]:
     """Return the GB required for missing images and the GB that are free, by mount point.
 
     An image that Docker does not show, perhaps because it is stopped, needs its space.
@@ -457,14 +466,14 @@ def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, 
 # network
 
 
-def _address(report: HostReport, listed: HostParameters) -> Finding:
+def _check_address(report: HostReport, listed: HostParameters) -> Finding:
     """Check that the address leads to one of the host's interfaces. `listed`: the first host that is this machine."""
     address, machine = report.host.address, report.machine
     loopback = loopback_names(report.facts, address)
     if mapped := [entry for entry in loopback if entry[0] == address]:
-        return _loopback(report, *mapped[0])
+        return _report_loopback_name(report, *mapped[0])
     if machine.interface(address) is None:
-        return _not_on_interface(report)
+        return _report_foreign_address(report)
     if listed.name != report.host.name and machine.fingerprint:
         evidence = (
             f"{address} and {listed.address} ({listed.name}) are one machine: "
@@ -472,11 +481,12 @@ def _address(report: HostReport, listed: HostParameters) -> Finding:
         )
         return report.problem(f"same as {listed.name}", evidence, "list the machine once, with the roles of both")
     if loopback and not has_loopback_as_found(report.facts):
-        return _loopback(report, *loopback[-1])
+        return _report_loopback_name(report, *loopback[-1])
     return report.ok(address)
 
 
-def _not_on_interface(report: HostReport) -> Finding:
+def _report_foreign_address(report: HostReport) -> Finding:
+    """Return the problem of a host whose address is on none of its interfaces, or does not resolve."""
     address, interfaces = report.host.address, ", ".join(report.machine.addresses)
     subject, hint = address, "use an address of the host itself, not of a router"
     if not is_numeric(address):
@@ -489,8 +499,8 @@ def _not_on_interface(report: HostReport) -> Finding:
     return report.problem(interfaces, evidence, hint)
 
 
-def _loopback(report: HostReport, name: str, address: str, line: int) -> Finding:
-    """Explain the effect of a line in /etc/hosts that maps the host's own name to the loopback."""
+def _report_loopback_name(report: HostReport, name: str, address: str, line: int) -> Finding:
+    """Return the finding for a line in /etc/hosts that maps the host's own name to the loopback."""
     roles, by_name = set(report.host.roles), name == report.host.address
     effects = []
     if roles & {"mesos_master", "mesos_slave", "marathon"}:
@@ -505,7 +515,7 @@ def _loopback(report: HostReport, name: str, address: str, line: int) -> Finding
     return (report.problem if by_name else report.warning)(f"{name} is {address}", evidence, hint)
 
 
-def _ports(site: Site, report: HostReport) -> Finding:
+def _check_ports(site: Site, report: HostReport) -> Finding:
     """Check that each port is free, or in use by the service to which it belongs."""
     try:
         processes = listeners(report.facts, set(site.listening(report.host).values()))
@@ -513,10 +523,10 @@ def _ports(site: Site, report: HostReport) -> Finding:
         return report.warning(
             "unknown", f"the host cannot list the owners of ports: {error.cause}", "install iproute (ss)"
         )
-    containers, unknown = _containers(report)
+    containers, unknown = _list_port_containers(report)
     free, own, takeovers = 0, 0, []
     conflicts: dict[str, str] = {}
-    for role, field, port in _ports_of(site, report.host):
+    for role, field, port in _list_role_ports(site, report.host):
         if role in report.containers(site):
             own += 1
             continue
@@ -535,7 +545,7 @@ def _ports(site: Site, report: HostReport) -> Finding:
             free, own = free + (not owners), own + bool(owners)
         elif container.name == getattr(site, role).container:
             own += 1
-        elif takeover := _takeover(site, role, port, container):
+        elif takeover := _describe_takeover(site, role, port, container):
             takeovers.append(takeover)
         else:
             conflicts[f"{name} is held by {container}"] = way_out(container)
@@ -551,7 +561,7 @@ def _ports(site: Site, report: HostReport) -> Finding:
     return report.ok(summary)
 
 
-def _containers(report: HostReport) -> tuple[Sequence[Published], FactUnknown | None]:
+def _list_port_containers(report: HostReport) -> tuple[Sequence[Published], FactUnknown | None]:
     """Return the containers that may hold the port of a role, or why they are unknown."""
     try:
         if any(ROLES[role].created_in for role in report.host.roles) and docker_daemon(report.facts):
@@ -561,12 +571,12 @@ def _containers(report: HostReport) -> tuple[Sequence[Published], FactUnknown | 
     return (), None
 
 
-def _ports_of(site: Site, host: HostParameters) -> Iterator[tuple[Role, str, int]]:
+def _list_role_ports(site: Site, host: HostParameters) -> Iterator[tuple[Role, str, int]]:
     ports = site.listening(host)
     return ((role, field, ports[field]) for role in host.roles for field in ROLES[role].ports if field in ports)
 
 
-def _takeover(site: Site, role: Role, port: int, container: Published) -> str | None:
+def _describe_takeover(site: Site, role: Role, port: int, container: Published) -> str | None:
     """Describe how a chapter takes over a container that has a role's port and image but a different name.
 
     Return None if the container is a Mesos task or has another image.
@@ -579,7 +589,8 @@ def _takeover(site: Site, role: Role, port: int, container: Published) -> str | 
     return f"{ROLES[role].created_in} takes over {container} at port {port}: {change}"
 
 
-def _reach(site: Site, report: HostReport) -> Finding:
+def _check_reach(site: Site, report: HostReport) -> Finding:
+    """Check that the host's ports answer this machine, directly or through SSH. A failure only warns."""
     if (error := report.no_tunnel) is not None:
         return report.warning("no tunnel", error.message, error.hint or "check SSH to this host")
     if not report.reachable:

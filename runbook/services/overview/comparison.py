@@ -40,7 +40,7 @@ _FIND_A_LEADER = (Area.MASTERS, Area.SLAVES, Area.MARATHON)
 
 @dataclass(frozen=True)
 class ComparedSection:
-    """A section of the document, the `areas` that depend on its steps, and the `call` that plans them."""
+    """A section of the 2016 guide, the `areas` that depend on its steps, and the `call` that plans them."""
 
     number: str
     areas: tuple[Area, ...]
@@ -77,7 +77,8 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
         source = marathon.flag_source(site) if role == "marathon" else flag_source(MASTER, site)
         return lambda: on(role, steps_by_host(source, having(role), steps))()
 
-    def members() -> ApplyResult:
+    def compare_zookeeper_service() -> ApplyResult:
+        """Verify ZooKeeper's unit and service on each member, and return the results."""
         ensemble = having("zookeeper")
         running = running_members(site, ensemble)
 
@@ -87,7 +88,7 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
 
         return ensemble.apply(steps)
 
-    def trusted(host: HostParameters) -> Sequence[Step]:
+    def build_trust_steps(host: HostParameters) -> Sequence[Step]:
         current = trusts()[host.name]
         is_set_up = trust.judge(site, current)[0] if is_insecure else bool(current.ca)
         is_missing = current.pid is not None and not current.problem and not is_set_up
@@ -95,7 +96,7 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
             return ()
         return registry.trust_steps(site.on(host), current, Mode.VERIFY) if is_insecure else ()  # TLS needs the CA
 
-    def log_files() -> ApplyResult:
+    def compare_log_files() -> ApplyResult:
         logging = hosts.only(*compared(*syslog.ROLES))
         if site.improvements.log_rotation:
             return logging.apply(syslog.steps(site))
@@ -110,14 +111,14 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
     yield ComparedSection("2.2.1", (Area.ZOOKEEPER,), on("zookeeper", lambda host: zookeeper.identity(site, host)))
     yield ComparedSection("2.2.2", (Area.ZOOKEEPER,), on("zookeeper", lambda host: zookeeper.settings(site, host)))
     if compared("zookeeper"):
-        yield ComparedSection("1.2", (Area.ZOOKEEPER,), members)
+        yield ComparedSection("1.2", (Area.ZOOKEEPER,), compare_zookeeper_service)
     yield ComparedSection("2.1", (Area.MASTERS,), on("mesos_master", lambda host: mesos.install(site.on(host))))
     for section, names in master_steps.SECTIONS.items():
         yield ComparedSection(
             section, (Area.MASTERS,), daemons("mesos_master", partial(master_steps.master_settings, site, names=names))
         )
     yield ComparedSection("2.2.6", (Area.MASTERS,), daemons("mesos_master", partial(master_steps.master_start, site)))
-    yield ComparedSection("2.2.7", (), log_files)
+    yield ComparedSection("2.2.7", (), compare_log_files)
     yield ComparedSection("3.1", (Area.SLAVES,), on("mesos_slave", lambda host: mesos.install(site.on(host))))
     if compared("mesos_slave"):
         yield ComparedSection("3.2", (Area.SLAVES,), lambda: rolling.roll_out(site, having("mesos_slave")))
@@ -139,7 +140,7 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
         )
     if not site.registry_address:
         return
-    yield ComparedSection("7.2", (Area.DOCKER,), on("docker", trusted))
+    yield ComparedSection("7.2", (Area.DOCKER,), on("docker", build_trust_steps))
     if site.registry.image in site.images:
         yield ComparedSection("7.3", (Area.REGISTRY,), on("registry", registry.container_steps(site, None)))
     if site.registry.user is None and site.registry_web.image in site.images:

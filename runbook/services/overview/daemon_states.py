@@ -21,7 +21,7 @@ def failure_state(error: RunbookError) -> str:
 
 
 def master_state(view: MasterView | RunbookError) -> str:
-    """Return the state of a Mesos master. Only `leader` and `standby` are well."""
+    """Return the state of a Mesos master. Only `leader` and `standby` are healthy."""
     if not isinstance(view, MasterView):
         return failure_state(view)
     if view.elected:
@@ -30,7 +30,7 @@ def master_state(view: MasterView | RunbookError) -> str:
 
 
 def instance_state(view: InstanceView) -> str:
-    """Return the state of an instance of Marathon. Only `leader` and `standby` are well."""
+    """Return the state of an instance of Marathon. Only `leader` and `standby` are healthy."""
     if view.problem:
         return UNKNOWN if view.silent else SILENT
     if not view.leader or (view.leader == view.address and view.elected is False):

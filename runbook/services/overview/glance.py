@@ -1,6 +1,6 @@
-"""One cheap reading of a host, and the signs in it that make the host worth examining.
+"""Read a few cheap facts of a host, and find signs of a fault in them, for `status`.
 
-A sign is no verdict: the vital rules judge. So a false sign only costs time, and a missed one hides a fault.
+A host with a sign is then examined by `vital_rules`. So a false sign only costs time, and a missed one hides a fault.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ _FILES = (
 
 
 class _CheapFacts(HostFacts):
-    """Some facts of a host, and its disks. All others are unknown, and the parameters stand in for them."""
+    """A view of a host that reads only the given facts and its disks. Any other fact is `Unknown`."""
 
     def __init__(self, host: HostFacts, facts: Iterable[AnyFact]) -> None:
         super().__init__(host._fetch, host.name)
@@ -61,17 +61,17 @@ class _CheapFacts(HostFacts):
         host.load(self._facts)
 
     def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
-        return self._host[fact] if self._has(fact) else Unknown("not read")
+        return self._host[fact] if self._is_included(fact) else Unknown("not read")
 
     def load(self, facts: Iterable[AnyFact]) -> None:
-        self._host.load(filter(self._has, facts))
+        self._host.load(filter(self._is_included, facts))
 
-    def _has(self, fact: AnyFact) -> bool:
+    def _is_included(self, fact: AnyFact) -> bool:
         return isinstance(fact, Disk) or fact in self._facts
 
 
 def is_suspect(cluster: ClusterReading, name: str) -> bool:
-    """Return whether a host shows a sign of a fault, or leaves a question open. Raises nothing."""
+    """Return whether a host shows a sign of a fault, or cannot be read completely. Raises nothing."""
     try:
         return any(signs(cluster, name))
     except (RunbookError, OSError, LookupError, ValueError):  # the rules report what is unknown or malformed
@@ -82,32 +82,33 @@ def signs(cluster: ClusterReading, name: str) -> Iterator[str]:
     """Read a host, and yield a description of each sign. Raises RunbookError if something is unknown."""
     site = cluster.site.on(name)
     roles = site.host(name).roles
-    host = _CheapFacts(cluster.host(name), _facts(site, name))
-    yield from _of_rules(cluster, host)
-    yield from _of_processes(site, host)
-    yield from _of_directories(site, host)
-    for request in _requests(site, name):
+    host = _CheapFacts(cluster.host(name), _list_cheap_facts(site, name))
+    yield from _find_rule_signs(cluster, host)
+    yield from _find_process_signs(site, host)
+    yield from _find_directory_signs(site, host)
+    for request in _list_http_requests(site, name):
         reply = host.need(request)
         if not reply.answered or " 50" in reply.line:
             yield f"port {request.port}: {reply}"
     if "docker" in roles:
-        yield from _of_docker(cluster, host)
-        yield from _of_trust(site, host)
+        yield from _find_docker_signs(cluster, host)
+        yield from _find_registry_trust_signs(site, host)
     if "zookeeper" in roles:
-        yield from _of_zookeeper(cluster, host)
+        yield from _find_zookeeper_signs(cluster, host)
 
 
-def _facts(site: Site, name: str) -> Iterator[AnyFact]:
+def _list_cheap_facts(site: Site, name: str) -> Iterator[AnyFact]:
+    """Yield the facts that are read from the host `name` in one batch."""
     yield from (Uname(), Processes(), CommandLines(), DockerInfo(), Disk("/"))
-    yield from map(FileText, (*_FILES, zoo_cfg_path(site), _authority(site)))
+    yield from map(FileText, (*_FILES, zoo_cfg_path(site), _build_ca_path(site)))
     yield host_note.fact()  # for `Vitals`; it costs nothing beside the other files
-    yield from map(PathStatus, _directories(site, name))
-    yield from _requests(site, name)
+    yield from map(PathStatus, _list_data_directories(site, name))
+    yield from _list_http_requests(site, name)
     if "docker" in site.host(name).roles:
         yield from (RunningContainers(), FilterRules(), NatRules(), Interfaces())
 
 
-def _requests(site: Site, name: str) -> Iterator[HttpReply]:
+def _list_http_requests(site: Site, name: str) -> Iterator[HttpReply]:
     host = site.host(name)
     if "docker" in host.roles:
         for registry in site.having("registry"):
@@ -116,7 +117,8 @@ def _requests(site: Site, name: str) -> Iterator[HttpReply]:
         yield HttpReply(host.address, site.registry_web.port)
 
 
-def _directories(site: Site, name: str) -> Iterator[str]:
+def _list_data_directories(site: Site, name: str) -> Iterator[str]:
+    """Yield the data directories of the registry, ZooKeeper and MySQL that the host `name` should have."""
     roles = site.host(name).roles
     if "registry" in roles:
         yield site.registry.data_dir
@@ -128,11 +130,11 @@ def _directories(site: Site, name: str) -> Iterator[str]:
             yield f"{volume}/{site.mysql.database}"
 
 
-def _authority(site: Site) -> str:
+def _build_ca_path(site: Site) -> str:
     return f"/etc/docker/certs.d/{site.registry_address}/ca.crt"
 
 
-def _of_rules(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+def _find_rule_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
     for rule in CHEAP_RULES:
         risks = {cause.id for cause in rule.causes if cause.kind is Kind.RISK}
         for item in rule.function(cluster, host):
@@ -140,7 +142,8 @@ def _of_rules(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
                 yield item.cause
 
 
-def _of_processes(site: Site, host: HostFacts) -> Iterator[str]:
+def _find_process_signs(site: Site, host: HostFacts) -> Iterator[str]:
+    """Yield a sign for a suspended process, and for a wrong `--quorum`, `--ip` or `--containerizers`."""
     own = site.host(host.name)
     if any(process.state == "T" for process in host.need(Processes()).processes.values()):
         yield "a process is suspended"
@@ -153,8 +156,8 @@ def _of_processes(site: Site, host: HostFacts) -> Iterator[str]:
         yield "no containerizer for Docker"
 
 
-def _of_directories(site: Site, host: HostFacts) -> Iterator[str]:
-    for path in _directories(site, host.name):
+def _find_directory_signs(site: Site, host: HostFacts) -> Iterator[str]:
+    for path in _list_data_directories(site, host.name):
         directory = host.value(PathStatus(path))
         if directory is None or directory.mode & 0o700 != 0o700:
             yield f"{path} is missing, or closed to its owner"
@@ -162,7 +165,8 @@ def _of_directories(site: Site, host: HostFacts) -> Iterator[str]:
             yield f"{path} belongs to root"
 
 
-def _of_docker(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+def _find_docker_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+    """Yield a sign for paused or missing containers, lost iptables rules, and a faulty bridge."""
     containers = host.need(RunningContainers())
     if any("Paused" in container.status for container in containers):
         yield "a container is paused"
@@ -175,12 +179,13 @@ def _of_docker(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
     yield from (finding.cause for finding in bridge_faults(host, _BRIDGE))
 
 
-def _of_trust(site: Site, host: HostFacts) -> Iterator[str]:
+def _find_registry_trust_signs(site: Site, host: HostFacts) -> Iterator[str]:
+    """Yield a sign if Docker lacks the registry's CA, or does not list the registry as insecure."""
     address = site.registry_address
     if address is None:
         return
     if site.registry.security == "tls" and site.registry.tls:
-        if text_of(host, _authority(site)) != site.registry.tls.ca.read_text():
+        if text_of(host, _build_ca_path(site)) != site.registry.tls.ca.read_text():
             yield "Docker lacks the registry's CA"
         return
     reported = host.need(DockerInfo()).insecure_registries
@@ -193,7 +198,7 @@ def _of_trust(site: Site, host: HostFacts) -> Iterator[str]:
         yield "Docker's settings do not name the registry"
 
 
-def _of_zookeeper(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+def _find_zookeeper_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
     settings = ZooCfg(text_of(host, zoo_cfg_path(cluster.site.on(host.name))) or "").values
     stats = ensemble(cluster)[host.name].stats
     if stats and 0 < int(settings.get("maxClientCnxns", 60)) <= stats.connections:

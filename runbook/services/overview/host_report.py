@@ -118,16 +118,16 @@ def ask(site: Site, host: HostParameters, hosts: Hosts) -> HostReport:
     output, facts = hosts.only(host.name).run(timed(":"))[host.name], hosts.reading(host.name)
     if not output.ok:
         return HostReport(host, output, facts, {})
-    facts.load(_usual_facts(site, host))
+    facts.load(_list_usual_facts(site, host))
     ports = sorted(set(site.listening(host).values()))
     try:
-        answers = run_concurrently(lambda port: _answers(host.address, port), ports)
+        answers = run_concurrently(lambda port: _is_port_reachable(host.address, port), ports)
     except TunnelFailed as error:
         return HostReport(host, output, facts, {}, no_tunnel=error)
     return HostReport(host, output, facts, dict(zip(ports, answers, strict=True)), through_ssh(host.address))
 
 
-def _answers(address: str, port: int) -> bool:
+def _is_port_reachable(address: str, port: int) -> bool:
     """Return whether a port answers, even if it refuses the connection.
 
     A firewall drops packets, or reports that there is no route. Raises TunnelFailed.
@@ -174,7 +174,8 @@ def has_zookeeper(site: Site, host: HostFacts) -> bool:
     return script is not None and script.kind == "file" and bool(script.mode & 0o111)
 
 
-def _usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
+def _list_usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
+    """Yield the facts that most checks of preflight need, so that they are read in one batch."""
     yield from (ReaderId(), OS_RELEASE, Platform(), Capacity(), SystemState(), FIREWALLD, ListeningSockets())
     yield from map(ProgramPath, (*TOOLS, "rpm", "yum", "ss", "java", "docker"))
     yield from (*MACHINE_FACTS, *NAME_FACTS, *map(Disk, required_space(site, host)))

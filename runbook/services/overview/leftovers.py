@@ -1,6 +1,6 @@
-"""Leftovers from following the document by hand, on hosts that the chapters now manage.
+"""Leftovers from following the 2016 guide by hand, on hosts that the chapters now manage.
 
-They come from sections of the document that are wrong or that the chapters implement differently, and the runbook does
+They come from sections of the 2016 guide that are wrong or that the chapters implement differently. The runbook does
 not use them. Each is listed with its section, its current use, and how to remove it. Nothing is removed.
 """
 
@@ -34,9 +34,9 @@ from runbook.steps.images import familiar, repository
 from runbook.views.tables import Table
 
 ARCHIVES = ("centos", "mysql", "registry", "hyper_registry_web")
-"""The archives that the document uploads to /tmp (5.3, 6.1, 7.1, 8.1)."""
+"""The archives that the 2016 guide uploads to /tmp (5.3, 6.1, 7.1, 8.1)."""
 IMAGES = frozenset({"registry", "hyper/docker-registry-web", "atcol/docker-registry-ui"})
-"""The images that the document starts manually (7.3, 8.2, 8.3.1)."""
+"""The images that the 2016 guide starts manually (7.3, 8.2, 8.3.1)."""
 _RSYSLOG, _RSYSLOG_RULES = FileText("/etc/rsyslog.conf"), FileTree("/etc/rsyslog.d")
 _STOP = re.compile(r"(?m)^([^#\n]*[ \t])?(stop|~)[ \t\r]*$")  # older versions write `~`
 
@@ -45,7 +45,7 @@ _STOP = re.compile(r"(?m)^([^#\n]*[ \t])?(stop|~)[ \t\r]*$")  # older versions w
 class ManualLeftover:
     """Something that a manual installation left on a host.
 
-    `section`: the section of the document that created it. `item`: what it is. `use`: its current use; empty if it may
+    `section`: the 2016 guide's section that created it. `item`: what it is. `use`: its current use; empty if it may
     be removed. `removal`: how to remove it.
     """
 
@@ -93,13 +93,13 @@ def leftovers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[Ma
     myid = FileText(f"{site.zookeeper.conf_dir}/myid")
     facts.load([*archives, *definitions, myid, PathStatus(DEFAULT_WORK_DIR), _RSYSLOG, _RSYSLOG_RULES, AllContainers()])
     for kind in (
-        _myid(site, facts, myid.path),
-        _work_dir(site, facts),
-        _syslog_rules(site, facts),
-        _units(site, facts),
-        _containers(site, host, facts),
-        _archives(facts, archives),
-        _passwords(facts, definitions),
+        _find_unused_myid(site, facts, myid.path),
+        _find_default_work_dir(site, facts),
+        _find_syslog_rules(site, facts),
+        _find_edited_units(site, facts),
+        _find_manual_containers(site, host, facts),
+        _find_archives(facts, archives),
+        _find_password_files(facts, definitions),
     ):
         try:
             yield from kind
@@ -107,21 +107,22 @@ def leftovers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[Ma
             yield Unknown(error.cause, error)
 
 
-def _archives(facts: HostFacts, archives: list[PathStatus]) -> Iterator[ManualLeftover]:
+def _find_archives(facts: HostFacts, archives: list[PathStatus]) -> Iterator[ManualLeftover]:
     for file in facts.existing(archives):
         if file.kind == "file":
             item = f"{file.path}, {size(file.size)}, an imported archive"
             yield ManualLeftover("5.3", item, "", f"rm {shlex.quote(file.path)}")
 
 
-def _passwords(facts: HostFacts, definitions: list[FileText]) -> Iterator[ManualLeftover]:
+def _find_password_files(facts: HostFacts, definitions: list[FileText]) -> Iterator[ManualLeftover]:
     for file in facts.existing(definitions):
         if file.kind == "file" and "PASSWORD" in file.text:
             removal = f"rm {shlex.quote(file.path)}, and change the passwords: they have been readable"
             yield ManualLeftover("6.2", f"{file.path}, with MySQL's passwords in clear text", "", removal)
 
 
-def _myid(site: Site, facts: HostFacts, path: str) -> Iterator[ManualLeftover]:
+def _find_unused_myid(site: Site, facts: HostFacts, path: str) -> Iterator[ManualLeftover]:
+    """Yield the file `path` if it exists and is not the myid that ZooKeeper reads."""
     text = text_of(facts, path)
     if text is None or not (data_dir := ConfigFiles(facts, zoo_cfg_path(site)).path_of("dataDir")):
         return
@@ -132,21 +133,22 @@ def _myid(site: Site, facts: HostFacts, path: str) -> Iterator[ManualLeftover]:
         yield ManualLeftover("2.2.1", item, "", f"rm {shlex.quote(path)}")
 
 
-def _in_default(work_dir: str) -> bool:
+def _is_in_default_work_dir(work_dir: str) -> bool:
     return PurePosixPath(work_dir).is_relative_to(DEFAULT_WORK_DIR)
 
 
-def _work_dir(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+def _find_default_work_dir(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+    """Yield the slave's default work_dir if it exists, although the parameters name another."""
     work_dirs = [site.mesos.slave.work_dir, site.mesos.master.work_dir]
-    found = facts.as_found.entries
-    work_dirs += [path or DEFAULT_WORK_DIR for name, path in found.items() if name.endswith(".work_dir")]
-    is_desired = any(map(_in_default, work_dirs))
+    as_found = facts.as_found.entries
+    work_dirs += [path or DEFAULT_WORK_DIR for name, path in as_found.items() if name.endswith(".work_dir")]
+    is_desired = any(map(_is_in_default_work_dir, work_dirs))
     if is_desired or not is_directory(facts, DEFAULT_WORK_DIR):
         return
     use = ""
-    if _in_default(_slave_work_dir(facts)):
+    if _is_in_default_work_dir(_read_slave_work_dir(facts)):
         use = "work_dir of the slave until chapter 3 changes it"
-    elif processes := sum(map(_in_default, facts.need(WorkingDirectories()))):
+    elif processes := sum(map(_is_in_default_work_dir, facts.need(WorkingDirectories()))):
         use = f"{plural(processes, 'process', 'processes')} of earlier tasks"
     usage = facts[QuickUsage(DEFAULT_WORK_DIR)]
     amount = size(usage.value) if isinstance(usage, Found) else "of unknown size"
@@ -154,7 +156,7 @@ def _work_dir(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
     yield ManualLeftover("3", f"{DEFAULT_WORK_DIR}, {amount}, the slave's default work_dir", use, removal)
 
 
-def _slave_work_dir(facts: HostFacts) -> str:
+def _read_slave_work_dir(facts: HostFacts) -> str:
     """Return the work_dir of the running slave; empty if none runs."""
     pid = main_pid(facts, SLAVE)
     slave = facts.value(Process(pid)) if pid else None
@@ -171,7 +173,8 @@ def rsyslog_rules(facts: HostFacts, programs: str) -> list[HostFile]:
     return [file for file in files if file.kind == "file" and rule.search(file.text)]
 
 
-def _syslog_rules(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+def _find_syslog_rules(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+    """Yield the files of rsyslog whose rules duplicate those of the runbook, or lack `stop`."""
     for file in rsyslog_rules(facts, "|".join(map(re.escape, site.syslog.programs))):
         path = file.path
         if path != site.syslog.config:
@@ -185,17 +188,19 @@ def _syslog_rules(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
             )
 
 
-def _units(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+def _find_edited_units(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+    """Yield the unit files of the cluster's packages that were edited in place."""
     names = dict.fromkeys(site.value(role.package) for role in ROLES.values() if role.package)
     changes = [ChangedFiles(package.name) for package in facts.existing(map(InstalledPackage, names))]
     facts.load(changes)
     for package in changes:
         for file in facts.value(package) or ():
             if "5" in file.flags and "/systemd/system/" in file.path:
-                yield _unit(site, package.name, file.path)
+                yield _describe_edited_unit(site, package.name, file.path)
 
 
-def _unit(site: Site, package: str, path: str) -> ManualLeftover:
+def _describe_edited_unit(site: Site, package: str, path: str) -> ManualLeftover:
+    """Return the leftover for the edited unit file `path` of a package, with the way to restore it."""
     item = f"{path} was edited: the next update of {package} reverts that"
     if package != site.docker.package:
         removal = (
@@ -210,7 +215,8 @@ def _unit(site: Site, package: str, path: str) -> ManualLeftover:
     return ManualLeftover("7.2", item, "Docker and its trust in the registry depend on it", removal)
 
 
-def _containers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[ManualLeftover]:
+def _find_manual_containers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[ManualLeftover]:
+    """Yield the containers of a registry or its web UI that neither the runbook nor Mesos manages."""
     managed = {getattr(site, role).container: getattr(site, role).port for role in host.roles if ROLES[role].created_in}
     keys = {site.registry.image, site.registry_web.image}
     repositories = IMAGES | {repository(image.tag) for key, image in site.images.items() if key in keys}

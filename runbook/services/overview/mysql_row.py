@@ -22,24 +22,24 @@ def ask_mysql(cluster: ClusterReading) -> Iterator[PartStatus]:
     try:
         app = deployed(cluster)
     except (SecretError, ServiceError):
-        yield _not_seen("Marathon has not listed its task")
+        yield _build_unseen_row("Marathon has not listed its task")
         return
     if app is None:
         return
     if not any(task.runs for task in app.tasks):
         yield PartStatus(MYSQL, Severity.PROBLEM, "no task runs", {name: "down"})
     elif published_port(cluster) is None:
-        yield _not_seen("it has no known port on its host")
+        yield _build_unseen_row("it has no known port on its host")
     else:
         try:
             yield mysql_status(name, server_state(cluster))
         except (SecretError, ServiceError) as error:
             # Without a password, not even the greeting is read: that would count towards max_connect_errors.
-            yield _not_seen(error.message)
+            yield _build_unseen_row(error.message)
 
 
 def mysql_status(name: str, state: ServerState) -> PartStatus:
-    """Judge the server of the app `name` by what logins have shown."""
+    """Return the row for the MySQL app `name`, from the results of the logins in `state`."""
     causes = [cause for cause, _, _ in judge(state) if cause.kind is not Kind.RISK]
     if not causes and state.root_refusal:
         summary = "accepts its user; root was refused, so locks and read_only were not checked"
@@ -54,5 +54,5 @@ def mysql_status(name: str, state: ServerState) -> PartStatus:
     return PartStatus(MYSQL, Severity.PROBLEM, summary, {name: "not serving"})
 
 
-def _not_seen(reason: str) -> PartStatus:
+def _build_unseen_row(reason: str) -> PartStatus:
     return PartStatus(MYSQL, Severity.UNKNOWN, f"not seen: {mask_message(reason)}", {}, is_seen=False)

@@ -55,6 +55,7 @@ class OpenChanges:
 
 
 def _list_daemons(site: Site, host: HostParameters) -> Iterator[Restartable]:
+    """Return the steps of the restartable daemons that the roles of a host have."""
     # These import the steps of five chapters, which a cluster without an open change does not need.
     from runbook.services.docker import steps as docker
     from runbook.services.zookeeper import steps as zookeeper

@@ -66,11 +66,11 @@ class PartStatus:
 
 
 def ask_zookeeper(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield _with_data(zookeeper_status(zookeeper.ensemble(cluster)), cluster)
+    yield _add_data_divergence(zookeeper_status(zookeeper.ensemble(cluster)), cluster)
 
 
-def _with_data(status: PartStatus, cluster: ClusterReading) -> PartStatus:
-    """Add what `verify` finds in members that each look well: other data than the rest."""
+def _add_data_divergence(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+    """Return a healthy row of ZooKeeper as a warning if the members' data differ. Other rows are unchanged."""
     if status.state is not Severity.OK:
         return status
     try:
@@ -83,17 +83,18 @@ def _with_data(status: PartStatus, cluster: ClusterReading) -> PartStatus:
 
 
 def ask_mesos(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield _with_election(masters_status(master_views(cluster), cluster.site.quorum), cluster)
+    """Ask the masters, and yield their row and, if the site has slaves, the row of these."""
+    yield _add_election_problems(masters_status(master_views(cluster), cluster.site.quorum), cluster)
     if not cluster.site.having("mesos_slave"):
         return
     try:
         yield slaves_status(cluster.site, leader_state(cluster))
     except ServiceError as error:
-        yield _unknown("slaves", error.message)
+        yield _build_unknown_row("slaves", error.message)
 
 
-def _with_election(status: PartStatus, cluster: ClusterReading) -> PartStatus:
-    """Add the problems that `verify` finds in masters that each look well, such as another quorum or leader."""
+def _add_election_problems(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+    """Return a healthy row of the masters as a warning if their election has problems, such as another quorum."""
     if status.state is not Severity.OK:
         return status
     try:
@@ -117,15 +118,15 @@ def list_task_hosts(cluster: ClusterReading) -> set[str]:
 
 
 def ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield _with_framework(marathon_status(instance_views(cluster)), cluster)
+    yield _add_framework_problem(marathon_status(instance_views(cluster)), cluster)
     try:
         yield apps_status(listed_apps(cluster), declared_instances(cluster.site))
     except ServiceError as error:
-        yield _unknown("apps", error.message)
+        yield _build_unknown_row("apps", error.message)
 
 
-def _with_framework(status: PartStatus, cluster: ClusterReading) -> PartStatus:
-    """Add what Mesos reports of the framework. A Marathon that has lost it answers and lists its tasks all the same."""
+def _add_framework_problem(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+    """Return Marathon's row as a problem if its framework is not active in Mesos. Its own answers hide that."""
     answering = [view for view in instance_views(cluster) if not view.problem]
     if not answering or not cluster.site.having("mesos_master"):
         return status
@@ -148,6 +149,7 @@ def framework_problem(framework_id: str | None, leader: ClusterState) -> str:
 
 
 def ask_registry(cluster: ClusterReading) -> Iterator[PartStatus]:
+    """Ask the registry, and yield its row: ok, read-only, not serving or unknown."""
     site = cluster.site
     host = site.having("registry")[0].name
     try:
@@ -174,26 +176,26 @@ def zookeeper_status(ensemble: Ensemble) -> PartStatus:
     if not ensemble.leaders:  # a member that serves has a leader, whose port a firewall may hide
         causes = {member.host: member.problem for member in ensemble.unknown}
     modes |= dict.fromkeys(causes, UNKNOWN)
-    status = _elected("ZooKeeper", [member.host for member in ensemble.leaders], count, modes, healthy)
+    status = _build_leader_row("ZooKeeper", [member.host for member in ensemble.leaders], count, modes, healthy)
     is_led, evidence, _ = ensemble.leadership()
     if status.state is Severity.OK and not is_led:
         return replace(status, state=Severity.WARNING, summary=evidence)
     possible = serving + sum(voter.host in causes for voter in ensemble.voters)
-    return _with_causes(status, causes, may_work=not ensemble.leaders and possible >= ensemble.majority)
+    return _add_unknown_members(status, causes, may_work=not ensemble.leaders and possible >= ensemble.majority)
 
 
 def masters_status(views: Mapping[str, MasterView | RunbookError], quorum: int) -> PartStatus:
     """Judge the masters by their own reports."""
     states = {name: master_state(view) for name, view in views.items()}
     answering = sum(isinstance(view, MasterView) for view in views.values())
-    leaders = [name for name, view in views.items() if _leads(view)]
+    leaders = [name for name, view in views.items() if _is_leader(view)]
     count = f"{answering} of {plural(len(views), 'master')}, quorum {quorum}"
-    status = _elected("masters", leaders, count, states, ("leader", "standby"), works=answering >= quorum)
+    status = _build_leader_row("masters", leaders, count, states, ("leader", "standby"), works=answering >= quorum)
     errors = {name: view.message for name, view in views.items() if isinstance(view, RunbookError)}
     causes = {name: message for name, message in errors.items() if states[name] == UNKNOWN}
     possible = sum(state in ("leader", "standby", UNKNOWN) for state in states.values())
     may_lead = len(leaders) <= 1 and "recovering" not in states.values()
-    return _with_causes(status, causes, may_work=may_lead and possible >= quorum)
+    return _add_unknown_members(status, causes, may_work=may_lead and possible >= quorum)
 
 
 def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
@@ -202,9 +204,9 @@ def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
     names = {view.address: view.name for view in views}
     leaders = sorted({names.get(view.leader, view.leader) for view in views if view.leader})
     count = f"{sum(not view.problem for view in views)} of {plural(len(views), 'instance')}"
-    status = _elected("Marathon", leaders, count, states, ("leader", "standby"))
+    status = _build_leader_row("Marathon", leaders, count, states, ("leader", "standby"))
     causes = {view.name: view.problem for view in views if view.problem and view.silent}
-    return _with_causes(status, causes, may_work=not leaders)
+    return _add_unknown_members(status, causes, may_work=not leaders)
 
 
 def slaves_status(site: Site, leader: ClusterState) -> PartStatus:
@@ -212,7 +214,7 @@ def slaves_status(site: Site, leader: ClusterState) -> PartStatus:
     slaves = slaves_by_host(leader, slave_endpoints(site), host_names(site, leader))
     states = {name: slave_state(slave) if slave else "not registered" for name, slave in slaves.items()}
     active = sum(state == "active" for state in states.values())
-    return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
+    return _build_row("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
 
 
 def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ()) -> PartStatus:
@@ -232,26 +234,30 @@ def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ())
     running, wanted = sum(app.running for app in listed), sum(app.instances for app in listed)
     summary = f"{plural(len(apps), 'app')}, {running} of {plural(wanted, 'task')}"
     works = {"down", "missing"}.isdisjoint(states.values())
-    return _judged("apps", summary, states, ("running", "suspended"), works=works)
+    return _build_row("apps", summary, states, ("running", "suspended"), works=works)
 
 
-def _leads(view: MasterView | RunbookError) -> bool:
+def _is_leader(view: MasterView | RunbookError) -> bool:
     return master_state(view) == "leader"
 
 
-def _elected(
+def _build_leader_row(
     part: str, leaders: Sequence[str], count: str, states: Mapping[str, str], healthy: Sequence[str], works: bool = True
 ) -> PartStatus:
+    """Return the row of a part that elects a leader. It is a problem unless exactly one member leads."""
     if not leaders:
         leading = "no leader"
     elif len(leaders) == 1:
         leading = f"{leaders[0]} leads"
     else:
         leading = f"{' and '.join(leaders)} lead"
-    return _judged(part, f"{leading}; {count}", states, healthy, works=works and len(leaders) == 1)
+    return _build_row(part, f"{leading}; {count}", states, healthy, works=works and len(leaders) == 1)
 
 
-def _judged(part: str, summary: str, states: Mapping[str, str], healthy: Sequence[str], *, works: bool) -> PartStatus:
+def _build_row(
+    part: str, summary: str, states: Mapping[str, str], healthy: Sequence[str], *, works: bool
+) -> PartStatus:
+    """Return a part's row: a problem unless it `works`, a warning if a member is not `healthy`, otherwise ok."""
     others = [f"{name}: {state}" for name, state in states.items() if state not in healthy]
     if others:
         summary += f"; {first(others, NAMED)}"
@@ -264,8 +270,11 @@ def _judged(part: str, summary: str, states: Mapping[str, str], healthy: Sequenc
     return PartStatus(part, state, summary, states)
 
 
-def _with_causes(status: PartStatus, causes: Mapping[str, str], *, may_work: bool) -> PartStatus:
-    """Add why members could not be asked. `may_work`: the part works if these members do, so no problem is proven."""
+def _add_unknown_members(status: PartStatus, causes: Mapping[str, str], *, may_work: bool) -> PartStatus:
+    """Return the row with the reasons why members could not be asked.
+
+    `may_work`: the part works if these members do, so a problem becomes `unknown`.
+    """
     if not causes:
         return status
     reasons = mask(first(list(dict.fromkeys(causes.values())), NAMED))
@@ -274,5 +283,5 @@ def _with_causes(status: PartStatus, causes: Mapping[str, str], *, may_work: boo
     return replace(status, summary=f"{status.summary}; {reasons}")
 
 
-def _unknown(part: str, reason: str) -> PartStatus:
+def _build_unknown_row(part: str, reason: str) -> PartStatus:
     return PartStatus(part, Severity.UNKNOWN, mask(reason), {})

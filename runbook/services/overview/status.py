@@ -79,10 +79,10 @@ class ClusterStatus:
         """
         patience = PATIENCE if explain or is_awaited else None
         with time_limits.hurried(), ClusterReading(site, patience=patience) as cluster:
-            status = _look_at(cluster, explain=explain)
-            if not explain or _are_well(status.parts):
+            status = _read_status(cluster, explain=explain)
+            if not explain or _are_healthy(status.parts):
                 return status
-            diagnosis = _diagnosis(cluster)
+            diagnosis = _find_causes_once(cluster)
             if compare:
                 from runbook.services.overview.changed import compare_unwell  # it imports the steps of all chapters
 
@@ -103,7 +103,11 @@ class ClusterStatus:
         return {Severity.OK: 0, Severity.WARNING: 3}.get(self.state, 1)
 
 
-def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
+def _read_status(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
+    """Ask the services and read the hosts concurrently, and return the rows.
+
+    With `explain`, the first unhealthy row starts the search for causes, whose result `cluster` caches.
+    """
     # These import rules and SSH, which a program that only judges answers does not need.
     from runbook.services.overview.mysql_row import ask_mysql
     from runbook.services.overview.open_changes import find_running_apply
@@ -117,8 +121,8 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
 
     def parts_of(ask: Ask) -> list[PartStatus]:
         parts = list(ask(cluster))
-        if explain and not _are_well(parts):
-            _diagnosis(cluster)  # begins while other parts still wait for a silent host
+        if explain and not _are_healthy(parts):
+            _find_causes_once(cluster)  # begins while other parts still wait for a silent host
         return parts
 
     with ThreadPoolExecutor(1, thread_name_prefix="vitals") as pool:
@@ -137,7 +141,7 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
 def _doubt_rows_of_dead_hosts(
     parts: tuple[PartStatus, ...], diagnosis: Diagnosis, cluster: ClusterReading
 ) -> tuple[PartStatus, ...]:
-    """Take the ✓ from each row that counts a dead host as working, or could not check it.
+    """Return the rows, with `ok` changed to a warning in each that includes a dead host or could not check it.
 
     Mesos still lists its slave for a while. Marathon may list its tasks for longer, as after a failover.
     """
@@ -161,10 +165,10 @@ def _doubt_rows_of_dead_hosts(
     return tuple(map(doubt, parts))
 
 
-def _are_well(parts: Iterable[PartStatus]) -> bool:
+def _are_healthy(parts: Iterable[PartStatus]) -> bool:
     return not any(part.is_unwell for part in parts)
 
 
 @question
-def _diagnosis(cluster: ClusterReading) -> Diagnosis:
+def _find_causes_once(cluster: ClusterReading) -> Diagnosis:
     return find_causes(cluster)

@@ -1,4 +1,4 @@
-"""The rules that can make a row of `status` unwell although its service answers.
+"""The rules that can make a row of `status` unhealthy although its service answers.
 
 A rule belongs here if it sees a present fault that no service reports, and `glance.py` has a sign of that fault.
 """
@@ -58,17 +58,17 @@ def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, li
     whole = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
     faults = {}
     for part, rules in VITAL_RULES.items():  # the reading has all answers by now, so that this asks nothing
-        found = _faults(run_rules(cluster, rules, names))
-        faults[part] = [finding for finding in found if not _is_as_found(cluster, part, finding)]
+        findings = _select_present_faults(run_rules(cluster, rules, names))
+        faults[part] = [finding for finding in findings if not _is_as_found(cluster, part, finding)]
     return faults, list(filter(_is_gap, whole))
 
 
 def _is_gap(finding: Finding) -> bool:
-    """A host that is silent over SSH may serve all the same. If it does not, the rows of its services show that."""
+    """Return whether a finding only means that something was not examined. A host without SSH may still serve."""
     return finding.severity is Severity.UNKNOWN or finding.id == access.UNREACHABLE.id
 
 
-def _faults(diagnosis: Diagnosis) -> Iterator[Finding]:
+def _select_present_faults(diagnosis: Diagnosis) -> Iterator[Finding]:
     for finding in diagnosis:
         if finding.severity is not Severity.PROBLEM or finding in diagnosis.risks:
             continue

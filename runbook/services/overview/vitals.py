@@ -1,6 +1,6 @@
-"""Whether services that answer can also do their job: what `status` learns from the hosts.
+"""Read the hosts for `status`, to find faults that keep a service from working although it answers.
 
-Each host gets a glance, and a suspect one the vital rules. docs/how-to/check-a-cluster.md lists what that covers.
+`glance` reads each host cheaply, and `vital_rules` examines the suspect ones. See docs/how-to/check-a-cluster.md.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _NEXT = "`runbook plan` shows how the next apply completes it or rolls it back"
 class Vitals:
     """What the vital rules found: the `faults` by row, the hosts that were `read`, and why something was `not_seen`.
 
-    `unfinished` describes the damaged notes of these hosts, and `open_changes` has the content of the others.
+    `unfinished` describes the damaged state files of these hosts, and `open_changes` has the content of the others.
     `failed` names the hosts that could not be read.
     """
 
@@ -49,9 +49,9 @@ class Vitals:
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
         """Read the hosts. Raises nothing."""
-        names = _hosts_to_read(cluster.site)
+        names = _select_hosts_to_read(cluster.site)
         suspicions = run_concurrently(partial(is_suspect, cluster), names)
-        failures = {name: failure for name in names if (failure := _failed_login(cluster, name))}
+        failures = {name: failure for name in names if (failure := _explain_failed_login(cluster, name))}
         suspects = [name for name in compress(names, suspicions) if name not in failures]
         not_seen = []
         if failures:
@@ -90,7 +90,7 @@ class Vitals:
             if further := unfinished[NAMED:]:
                 lines.insert(-1, f"and {len(further)} more")
             parts = [PartStatus(CHANGE, Severity.WARNING, "\n".join(lines), {}), *parts]
-        return tuple(map(self._with_faults, parts))
+        return tuple(map(self._add_faults, parts))
 
     def _build_hosts_row(self) -> PartStatus:
         """Return the row of the hosts. If one was not read, it is unknown, which does not change the exit status."""
@@ -102,7 +102,8 @@ class Vitals:
         summary += f"; not read: {first(list(self.failed), NAMED)}"
         return PartStatus(HOSTS, Severity.UNKNOWN, summary, members, is_seen=False)
 
-    def _with_faults(self, part: PartStatus) -> PartStatus:
+    def _add_faults(self, part: PartStatus) -> PartStatus:
+        """Return a row with its first fault in the summary. A healthy row with a fault becomes a warning."""
         titles = list(dict.fromkeys(finding.title for finding in self.faults.get(part.part, ())))
         if not titles:
             return part
@@ -114,7 +115,7 @@ class Vitals:
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
 
 
-def _failed_login(cluster: ClusterReading, name: str) -> str:
+def _explain_failed_login(cluster: ClusterReading, name: str) -> str:
     """Return why a host cannot be read; empty if it can."""
     try:
         cluster.host(name).need(Uname())
@@ -125,7 +126,7 @@ def _failed_login(cluster: ClusterReading, name: str) -> str:
     return ""
 
 
-def _hosts_to_read(site: Site) -> list[str]:
+def _select_hosts_to_read(site: Site) -> list[str]:
     """Return all hosts of a small cluster, and of a large one those on which others depend."""
     if sum(map(only_runs_tasks, site.hosts)) <= WORKERS_EXAMINED:
         return [host.name for host in site.hosts]

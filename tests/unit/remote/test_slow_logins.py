@@ -107,7 +107,7 @@ def test_connect_timeout_does_not_make_status_wait_longer_for_a_dead_host(fleet,
         limits.extend(run_concurrently(lambda configured: time_limits.to_answer(5, configured), [60, 2]))
         return status.ClusterStatus("loopback", ())
 
-    monkeypatch.setattr(status, "_look_at", look_at)
+    monkeypatch.setattr(status, "_read_status", look_at)
     status.ClusterStatus.ask(fleet.site())
     assert limits == [5, 2]
     assert time_limits.to_answer(5, 60) == 60

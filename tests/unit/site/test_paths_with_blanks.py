@@ -168,5 +168,5 @@ def test_the_order_of_rules_is_read(host: LocalHost, tmp_path: Path, monkeypatch
 def test_two_mount_points_that_begin_alike_are_two_disks() -> None:
     site = site_with(zookeeper={"data_dir": "/disk 1/data", "log_dir": "/disk 2/logs"})
     host = ModelHost(given={Disk: disk(99 * GB, "/disk 2"), Disk("/disk 1/data"): disk(0, "/disk 1")})
-    finding = checks._disk(site, HostReport(site.hosts[0], Output(status=0), host.facts(), {}))
+    finding = checks._check_disk(site, HostReport(site.hosts[0], Output(status=0), host.facts(), {}))
     assert finding.evidence == "0.0 GB free at /disk 1, 1 GB required"

@@ -23,7 +23,7 @@ UNREACHABLE = KnownCause(
 
 @host_rule(Area.HOST, "SSH", UNREACHABLE)
 def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a host that is silent. A refused login tells nothing about the cluster: it leaves the host unexamined."""
+    """Find a host that does not answer over SSH. A refused login is no finding: the host stays unexamined."""
     answer = host[Uname()]
     if isinstance(answer, Unknown) and answer.error is not None and obstacle_of(answer.error) is Obstacle.SILENCE:
         yield UNREACHABLE.finding(host.name, str(answer), address=cluster.site.host(host.name).address)

@@ -56,20 +56,20 @@ FOREIGN = KnownCause(
 @host_rule(Area.DOCKER, "trusted certificates", EXPIRED, UNREADABLE)
 def of_docker(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find unusable certificates among those by which Docker trusts the site's registry."""
-    return _unusable(cluster, host, _trusted(host))
+    return _find_unusable(cluster, host, _list_trusted_files(host))
 
 
 @host_rule(Area.REGISTRY, "its certificate", EXPIRED, UNREADABLE)
 def of_registry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find that the certificate which chapter 7 has installed is unusable."""
-    return _unusable(cluster, host, [CERTIFICATE_FILE])
+    return _find_unusable(cluster, host, [CERTIFICATE_FILE])
 
 
 @host_rule(Area.HOST, "expiry of certificates", EXPIRES, FOREIGN, foresees=True)
 def expiry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Find certificates that expire soon, and unusable ones that the site's registry does not need."""
     limit = cluster.limits.certificate_days
-    for certificate in _certificates(cluster, host, [CERTIFICATE_FILE, *_trusted(host)]):
+    for certificate in _read_certificates(cluster, host, [CERTIFICATE_FILE, *_list_trusted_files(host)]):
         severity = Severity.OK
         if certificate.days <= 0:
             severity = Severity.PROBLEM
@@ -95,7 +95,7 @@ class _Certificate:
         return f"{self.path} {self.state}"
 
 
-def _trusted(host: HostFacts) -> list[str]:
+def _list_trusted_files(host: HostFacts) -> list[str]:
     return [file.path for file in matching_files(host, f"{CERTIFICATES}/*/*.crt")]
 
 
@@ -104,14 +104,15 @@ def _is_in_use(site: Site, path: str) -> bool:
     return is_own and site.registry.security == "tls"
 
 
-def _unusable(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[Finding]:
-    for certificate in _certificates(cluster, host, [path for path in paths if _is_in_use(cluster.site, path)]):
+def _find_unusable(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[Finding]:
+    for certificate in _read_certificates(cluster, host, [path for path in paths if _is_in_use(cluster.site, path)]):
         if not certificate.days:
             cause = EXPIRED if certificate.is_readable else UNREADABLE
             yield cause.finding(host.name, str(certificate))
 
 
-def _certificates(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[_Certificate]:
+def _read_certificates(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[_Certificate]:
+    """Yield each existing file of `paths` with its earliest expiry, or with the reason why it is unreadable."""
     for file in (file for file in host.existing(map(FileText, paths)) if file.kind == "file"):
         try:
             expires = min(item.not_valid_after_utc for item in x509.load_pem_x509_certificates(file.data))

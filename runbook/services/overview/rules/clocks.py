@@ -36,7 +36,10 @@ REBOOTED = KnownCause(
 
 @question
 def clock_offset(cluster: ClusterReading, name: str) -> float:
-    """Return the least seconds by which a host's clock is ahead of this machine's. A fact has no time of arrival."""
+    """Return the seconds by which a host's clock is at least ahead of this machine's; negative if behind.
+
+    This runs a command on the host, because a fact does not record when it arrived.
+    """
     output = cluster.hosts.only(name).run(timed(":"), deadline=cluster.patience or 60.0)[name]
     if not output.ok:
         raise output.error or StepFailed(f"could not read the clock: {output.failure()}")

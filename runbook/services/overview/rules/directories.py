@@ -47,24 +47,26 @@ SYSTEM = Content("the system", "remove only files that you know")
 
 
 def written_directories(site: Site, host: HostFacts) -> dict[str, Content]:
-    """Return the directories in use, by path. Where a daemon's own settings are unknown, the parameters stand in."""
+    """Return the content of each directory in use, by path. Unreadable settings are taken from the parameters."""
     site = site.on(host.name)
     roles = site.host(host.name).roles
     paths = dict.fromkeys(("/", "/tmp", "/run"), SYSTEM) | {SYSTEM_LOGS: LOGS, site.syslog.log_dir: LOGS}
     if "docker" in roles:
-        paths |= dict.fromkeys(_or_else(lambda: _mounted(host), []), MOUNTED)
-        paths |= dict.fromkeys(_or_else(lambda: _docker_root(host), ["/var/lib/docker"]), DOCKER)
+        paths |= dict.fromkeys(_read_or_default(lambda: _list_container_mounts(host), []), MOUNTED)
+        paths |= dict.fromkeys(_read_or_default(lambda: _read_docker_root(host), ["/var/lib/docker"]), DOCKER)
     if volume := mysql_directory(site, host.name):
         paths.setdefault(volume, MOUNTED)
     if "registry" in roles:
         paths[site.registry.data_dir] = REGISTRY
     if "zookeeper" in roles:
         paths[site.zookeeper.log_dir] = LOGS
-        paths |= dict.fromkeys(_or_else(lambda: _of_zookeeper(site, host), [site.zookeeper.data_dir]), ZOOKEEPER)
+        paths |= dict.fromkeys(
+            _read_or_default(lambda: _read_zookeeper_directories(site, host), [site.zookeeper.data_dir]), ZOOKEEPER
+        )
     if "mesos_master" in roles:
-        paths |= _of_mesos(site, host, MASTER, REPLICA)
+        paths |= _read_mesos_directories(site, host, MASTER, REPLICA)
     if "mesos_slave" in roles:
-        paths |= _of_mesos(site, host, SLAVE, SANDBOXES)
+        paths |= _read_mesos_directories(site, host, SLAVE, SANDBOXES)
     return paths
 
 
@@ -75,13 +77,13 @@ def mysql_directory(site: Site, name: str) -> str | None:
     return site.mysql.volume if data_host(site).name == name else None
 
 
-def _or_else(read: Callable[[], Iterable[str]], expected: list[str]) -> list[str]:
+def _read_or_default(read: Callable[[], Iterable[str]], expected: list[str]) -> list[str]:
     with suppress(StepFailed):  # the rules of that daemon report why
         return list(read()) or expected
     return expected
 
 
-def _mounted(host: HostFacts) -> Iterator[str]:
+def _list_container_mounts(host: HostFacts) -> Iterator[str]:
     rows = host.value(RunningContainers()) or ()
     for container in host.existing(InspectedContainer(row.id) for row in rows):
         # Each task mounts its sandbox, which the slave's work_dir stands for.
@@ -89,17 +91,17 @@ def _mounted(host: HostFacts) -> Iterator[str]:
         yield from (path for path in container.writable_paths if path != sandbox and not is_system_path(path))
 
 
-def _docker_root(host: HostFacts) -> Iterator[str]:
+def _read_docker_root(host: HostFacts) -> Iterator[str]:
     if isinstance(info := host[DockerInfo()], Found) and (root := dict(info.value.values).get("Docker Root Dir")):
         yield root
 
 
-def _of_zookeeper(site: Site, host: HostFacts) -> list[str]:
+def _read_zookeeper_directories(site: Site, host: HostFacts) -> list[str]:
     values = ZooCfg(text_of(host, zoo_cfg_path(site)) or "").values
     return [values[name] for name in ("dataDir", "dataLogDir") if values.get(name, "").startswith("/")]
 
 
-def _of_mesos(site: Site, host: HostFacts, program: str, content: Content) -> dict[str, Content]:
+def _read_mesos_directories(site: Site, host: HostFacts, program: str, content: Content) -> dict[str, Content]:
     used = directories(site, program, "work_dir", "log_dir")
-    work_dir, log_dir = _or_else(lambda: used.on(host), list(used.expected.values()))
+    work_dir, log_dir = _read_or_default(lambda: used.on(host), list(used.expected.values()))
     return {log_dir or "/": LOGS, work_dir or "/": content}

@@ -151,7 +151,7 @@ def used_disks(site: Site, host: HostFacts) -> list[UsedDisk]:
 
 @host_rule(Area.HOST, "disks that answer", HANGS)
 def known_disks(cluster: ClusterReading, host: HostFacts) -> list[Finding]:
-    """Find a disk that hangs, as on a dead NFS server, and fail if one is unknown. The other rules judge the rest."""
+    """Find a disk that hangs, as on a dead NFS server. Raises FactUnknown if another disk cannot be read."""
     directories = written_directories(cluster.site, host)
     host.load(map(Disk, directories))
     for path, content in directories.items():
@@ -169,10 +169,11 @@ def room(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
     for disk in used_disks(cluster.site, host):
         for resource in (SPACE, INODES):
             if any(disk.usage(resource)):  # some file systems count no inodes
-                yield from _room(cluster, host.name, disk, resource)
+                yield from _judge_usage(cluster, host.name, disk, resource)
 
 
-def _room(cluster: ClusterReading, host: str, disk: UsedDisk, resource: Resource) -> Iterator[Finding | Gauge]:
+def _judge_usage(cluster: ClusterReading, host: str, disk: UsedDisk, resource: Resource) -> Iterator[Finding | Gauge]:
+    """Yield a gauge of a disk's space or inodes, and a finding if it is full, above the limit, or soon full."""
     mount, limits = disk.space.mount, cluster.limits
     used, free = disk.usage(resource)
     percent = 100 * used / (used + free)
@@ -213,9 +214,9 @@ def writable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.HOST, "missing mounts", NOT_MOUNTED)
 def mounted(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find file systems of /etc/fstab that should hold a directory in use, while the one above them does."""
+    """Find file systems of /etc/fstab that are not mounted, although they should hold a directory in use."""
     directories = written_directories(cluster.site, host)
-    for mount in _mounted_at_boot(host):
+    for mount in _list_boot_mounts(host):
         held = [
             content
             for path, content in directories.items()
@@ -226,7 +227,7 @@ def mounted(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
             yield NOT_MOUNTED.finding(host.name, evidence, mount=str(mount))
 
 
-def _mounted_at_boot(host: HostFacts) -> Iterator[PurePosixPath]:
+def _list_boot_mounts(host: HostFacts) -> Iterator[PurePosixPath]:
     for line in (text_of(host, "/etc/fstab") or "").splitlines():
         match line.split():
             case [device, mount, _, options, *_] if not device.startswith("#") and "noauto" not in options.split(","):

@@ -108,7 +108,7 @@ _TABLES = {
 """By the setting that limits a table: the file with its size, the pattern of that number, and what it counts."""
 
 
-def _file_of(setting: str) -> str:
+def _build_sysctl_path(setting: str) -> str:
     return f"/proc/sys/{setting.replace('.', '/')}"
 
 
@@ -116,14 +116,14 @@ FILES = (
     "/proc/meminfo",
     "/proc/net/dev",
     *(counted for counted, *_ in _TABLES.values()),
-    *map(_file_of, (*_TABLES, "vm.overcommit_memory", "net.ipv4.ip_local_port_range", "net.ipv4.ip_forward")),
+    *map(_build_sysctl_path, (*_TABLES, "vm.overcommit_memory", "net.ipv4.ip_local_port_range", "net.ipv4.ip_forward")),
 )
 """What the rules for memory, limits and forwarding read."""
 
 
-def _setting(host: HostFacts, name: str) -> list[int]:
+def _read_sysctl(host: HostFacts, name: str) -> list[int]:
     """Return the numbers of a setting; none if this kernel lacks it."""
-    return [int(word) for word in (text_of(host, _file_of(name)) or "").split()]
+    return [int(word) for word in (text_of(host, _build_sysctl_path(name)) or "").split()]
 
 
 @host_rule(Area.HOST, "memory", NO_MEMORY)
@@ -134,7 +134,7 @@ def memory(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     total, available = amounts["MemTotal"], amounts.get("MemAvailable", amounts["MemFree"] + amounts["Cached"])
     if available < 0.02 * total:
         yield NO_MEMORY.finding(host.name, f"{size(available)} of {size(total)} are available")
-    elif _setting(host, "vm.overcommit_memory") == [2] and amounts["Committed_AS"] > 0.98 * amounts["CommitLimit"]:
+    elif _read_sysctl(host, "vm.overcommit_memory") == [2] and amounts["Committed_AS"] > 0.98 * amounts["CommitLimit"]:
         committed = f"{size(amounts['Committed_AS'])} of {size(amounts['CommitLimit'])}"
         yield NO_MEMORY.finding(host.name, f"{committed} are committed, and vm.overcommit_memory=2 allows no more")
 
@@ -142,13 +142,15 @@ def memory(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 @host_rule(Area.HOST, "limits of the kernel", TABLE_FULL, FEW_PORTS)
 def limits(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find tables of the kernel that are nearly full, and a range of local ports that is too small."""
-    host.load(FileText(path) for setting, (counted, *_) in _TABLES.items() for path in (counted, _file_of(setting)))
+    host.load(
+        FileText(path) for setting, (counted, *_) in _TABLES.items() for path in (counted, _build_sysctl_path(setting))
+    )
     for setting, (path, pattern, things) in _TABLES.items():
-        count, limit = re.search(pattern, text_of(host, path) or ""), _setting(host, setting)
+        count, limit = re.search(pattern, text_of(host, path) or ""), _read_sysctl(host, setting)
         if count and limit and 0 < NEARLY_ALL * limit[0] <= int(count[1]):
             evidence = f"{int(count[1]):,} {things}; {setting} is {limit[0]:,}"
             yield TABLE_FULL.finding(host.name, evidence, setting=setting, doubled=2 * limit[0])
-    ports = _setting(host, "net.ipv4.ip_local_port_range")
+    ports = _read_sysctl(host, "net.ipv4.ip_local_port_range")
     if ports and ports[1] - ports[0] < FEWEST_PORTS:
         yield FEW_PORTS.finding(host.name, f"net.ipv4.ip_local_port_range is {ports[0]} to {ports[1]}")
 
@@ -157,17 +159,18 @@ def limits(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 def forwarding(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find a host with Docker's bridge that forwards nothing. Docker turns forwarding on only when it starts."""
     has_bridge = "docker0:" in (text_of(host, "/proc/net/dev") or "")
-    if has_bridge and _setting(host, "net.ipv4.ip_forward") == [0]:
+    if has_bridge and _read_sysctl(host, "net.ipv4.ip_forward") == [0]:
         yield NO_FORWARDING.finding(host.name, "net.ipv4.ip_forward is 0")
 
 
 @host_rule(Area.HOST, "the kernel's log", *LOGGED)
 def log(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the troubles that the kernel has reported recently."""
-    return (cause.finding(host.name, line) for cause, line in logged(_recent_messages(host), LOGGED))
+    return (cause.finding(host.name, line) for cause, line in logged(_read_recent_messages(host), LOGGED))
 
 
-def _recent_messages(host: HostFacts) -> Sequence[str]:
+def _read_recent_messages(host: HostFacts) -> Sequence[str]:
+    """Return the kernel's messages of the last `RECENT` seconds. Raises CannotTell if the host has no such log."""
     if host.need(Platform()).has_systemd:
         return host.need(JournalLines(("--since", f"{RECENT} sec ago", "_TRANSPORT=kernel"), 1000)).lines
     # Without a journal, syslog's lines carry the seconds since the boot.

@@ -35,12 +35,12 @@ def with_large_files(finding: Finding, host: HostFacts, space: DiskSpace, conten
             break  # emptying it would lose its lines, and leave the cause
         log = re.fullmatch(r"(.*)/([0-9a-f]{64})/\2-json\.log", path)
         if log and log[1] in of_docker:
-            return _of_log(finding, path, sizes[path], _owner(host, log[2]))
+            return _blame_container_log(finding, path, sizes[path], _describe_container(host, log[2]))
     named = [f"{size(sizes[path])} in {path}" for path in largest]
     return replace(finding, evidence="; ".join([finding.evidence, *named]))
 
 
-def _owner(host: HostFacts, container_id: str) -> str:
+def _describe_container(host: HostFacts, container_id: str) -> str:
     container = host[InspectedContainer(container_id)]
     if not isinstance(container, Found):
         return f"the container {container_id[:12]}"
@@ -49,7 +49,8 @@ def _owner(host: HostFacts, container_id: str) -> str:
     return f"the container {container.value.name}"
 
 
-def _of_log(finding: Finding, path: str, taken: int, owner: str) -> Finding:
+def _blame_container_log(finding: Finding, path: str, taken: int, owner: str) -> Finding:
+    """Return the finding with the size of a container's log at `path`, and the command that empties it."""
     return replace(
         finding,
         evidence=f"{finding.evidence}; the log of {owner} takes {size(taken)}",

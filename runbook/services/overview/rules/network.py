@@ -63,7 +63,7 @@ LOOPBACK_DOWN = KnownCause(
 )
 
 
-def _peers(site: Site, name: str) -> list[HostParameters]:
+def _list_peers(site: Site, name: str) -> list[HostParameters]:
     """Return the other hosts that every host talks to: all but those that only run tasks."""
     return [host for host in site.hosts if host.name != name and not only_runs_tasks(host)]
 
@@ -79,7 +79,7 @@ def _as_address(text: str) -> IPv4Address | None:
 def names(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find names of the cluster's hosts that the host resolves wrongly, or not at all."""
     own, address = host.need(Uname()).hostname, cluster.site.host(host.name).address
-    others = [peer.address for peer in _peers(cluster.site, host.name) if _as_address(peer.address) is None]
+    others = [peer.address for peer in _list_peers(cluster.site, host.name) if _as_address(peer.address) is None]
     host.load(map(NameAddresses, [own, *others]))
     for name in (own, *others):
         answer = host[NameAddresses(name)]
@@ -98,7 +98,7 @@ def names(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 @host_rule(Area.HOST, "routes", ROUTE_REJECTS, LOOPBACK_DOWN)
 def routes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find routes without an interface that are the best ones to other hosts, in /proc/net/route."""
-    table = list(_routes(text_of(host, "/proc/net/route") or ""))
+    table = list(_parse_routes(text_of(host, "/proc/net/route") or ""))
     for peer in (peer for peer in cluster.site.hosts if peer.name != host.name):
         address = _as_address(peer.address)
         matching = [(network, interface) for network, interface in table if address and address in network]
@@ -112,7 +112,7 @@ def routes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         yield LOOPBACK_DOWN.finding(host.name, f"the flags of lo are {flags.strip()}")
 
 
-def _routes(text: str) -> Iterator[tuple[IPv4Network, str]]:
+def _parse_routes(text: str) -> Iterator[tuple[IPv4Network, str]]:
     """Yield the network and the interface of each route, those with the lowest metric first."""
     rows = sorted((line.split() for line in text.splitlines()[1:]), key=lambda words: int(words[6]))
     for interface, destination, *_, mask, _mtu, _window, _irtt in rows:

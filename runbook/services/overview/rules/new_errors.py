@@ -151,6 +151,7 @@ def _search_member(member: ZooKeeperDaemon) -> list[str]:
 
 
 def _read_mysql(cluster: ClusterReading, host: HostFacts) -> ServerLog | None:
+    """Return the errors in the log of MySQL's running container; None if it does not run on this host."""
     site = cluster.site
     if site.mysql.image not in site.images or host.name != data_host(site).name:
         return None
@@ -171,6 +172,7 @@ _READERS: Mapping[Area, Callable[[ClusterReading, HostFacts], ServerLog | None]]
 
 
 def _make_rule(area: Area) -> Rule:
+    """Return the rule that finds the errors of an area's server which the previous check has not seen."""
     cause = MYSQL_ERRORS if area is Area.MYSQL else NEW_ERRORS
 
     @host_rule(area, "new errors", cause, foresees=True)
@@ -181,7 +183,7 @@ def _make_rule(area: Area) -> Rule:
             raise CannotTell(error.message) from error
         if log is None:
             return
-        known = _get_known(cluster, host.name, area)
+        known = _get_known_fingerprints(cluster, host.name, area)
         new = {fingerprint: line for fingerprint, line in log.index_errors().items() if fingerprint not in known}
         if new:
             yield replace(_quote_errors(cause, host.name, log, list(new.values())), items=tuple(new))
@@ -201,7 +203,7 @@ def _quote_errors(cause: KnownCause, host: str, log: ServerLog, errors: Sequence
     return replace(finding, cause=f"{log.program} has logged new errors", command=log.command, command_host=host)
 
 
-def _get_known(cluster: ClusterReading, host: str, area: Area) -> list[str]:
+def _get_known_fingerprints(cluster: ClusterReading, host: str, area: Area) -> list[str]:
     return list(cluster.baseline.hosts.get(host, {}).get(STORED, {}).get(area, ()))
 
 
@@ -216,7 +218,7 @@ def collect_fingerprints(cluster: ClusterReading, host: HostFacts) -> dict[str, 
         except RunbookError:
             log = None
         if log is None:
-            fingerprints[area.value] = _get_known(cluster, host.name, area)
+            fingerprints[area.value] = _get_known_fingerprints(cluster, host.name, area)
         else:
             fingerprints[area.value] = list(log.index_errors())
     return fingerprints

@@ -25,7 +25,9 @@ from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Role
 
 
-def _risk(name: str, cause: str, hint: str, chapters: str = "", severity: Severity = Severity.PROBLEM) -> KnownCause:
+def _define_risk(
+    name: str, cause: str, hint: str, chapters: str = "", severity: Severity = Severity.PROBLEM
+) -> KnownCause:
     command = f"runbook plan SITE --chapters {chapters}" if chapters else ""
     source = "docs/reference/versions.md"
     return KnownCause(
@@ -33,33 +35,35 @@ def _risk(name: str, cause: str, hint: str, chapters: str = "", severity: Severi
     )
 
 
-UNKNOWN = _risk("unknown", "the version of a package is unknown", "{hint}")
-UNFIT = _risk("unfit", "an installed version is unfit", "{hint}")
-UNFINISHED = _risk(
+UNKNOWN = _define_risk("unknown", "the version of a package is unknown", "{hint}")
+UNFIT = _define_risk("unfit", "an installed version is unfit", "{hint}")
+UNFINISHED = _define_risk(
     "restart-pending", "an upgrade is unfinished", "apply chapters 2 to 4, which restart it", "2-4", Severity.WARNING
 )
-ZOOKEEPERS = _risk(
+ZOOKEEPERS = _define_risk(
     "zookeeper-differs",
     "the versions of ZooKeeper differ",
     "complete the upgrade: one member at a time, the leader last",
     severity=Severity.WARNING,
 )
-MASTERS = _risk("masters-differ", "the versions of the masters differ", "complete the upgrade", "2", Severity.WARNING)
-MARATHONS = _risk(
+MASTERS = _define_risk(
+    "masters-differ", "the versions of the masters differ", "complete the upgrade", "2", Severity.WARNING
+)
+MARATHONS = _define_risk(
     "marathon-differs",
     "the versions of Marathon differ",
     "apply chapter 4 at once: after an election a newer leader migrates the state, and older instances fail",
     "4",
 )
-DOCKERS = _risk(
+DOCKERS = _define_risk(
     "docker-differs",
     "the versions of Docker differ",
     "set docker.version, and apply chapter 5, which restarts the containers of each host that it changes",
     "5",
     Severity.WARNING,
 )
-SLAVE_NEWER = _risk("slave-too-new", "a slave is newer than a master", "upgrade the masters first", "2")
-SLAVE_OLDER = _risk("slave-too-old", "a slave is too old for a master", "upgrade the slave", "3")
+SLAVE_NEWER = _define_risk("slave-too-new", "a slave is newer than a master", "upgrade the masters first", "2")
+SLAVE_OLDER = _define_risk("slave-too-old", "a slave is too old for a master", "upgrade the slave", "3")
 
 
 @host_rule(Area.HOST, "versions", UNKNOWN, UNFIT, UNFINISHED, foresees=True)
@@ -82,7 +86,9 @@ def packages(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 def of_zookeeper(cluster: ClusterReading) -> Iterator[Finding]:
     """Compare the versions that the members report."""
     members = ensemble(cluster).members
-    yield from _same(ZOOKEEPERS, {member.host: member.stats.version for member in members if member.stats})
+    yield from _report_mixed_versions(
+        ZOOKEEPERS, {member.host: member.stats.version for member in members if member.stats}
+    )
 
 
 @cluster_rule(Area.SLAVES, "versions", MASTERS, SLAVE_NEWER, SLAVE_OLDER, foresees=True)
@@ -90,7 +96,7 @@ def of_mesos(cluster: ClusterReading) -> Iterator[Finding]:
     """Compare the versions of the masters with each other, and with those of the registered slaves."""
     masters = {name: view.version for name, view in master_views(cluster).items() if isinstance(view, MasterView)}
     slaves = leader_state(cluster).slaves
-    yield from _same(MASTERS, masters)
+    yield from _report_mixed_versions(MASTERS, masters)
     oldest, newest = min(masters.values(), key=version_numbers), max(masters.values(), key=version_numbers)
     for slave in (slave for slave in slaves if slave.is_connected):
         host, version = slave_hosts(cluster).get(slave.hostname, slave.hostname), slave.version or oldest
@@ -104,18 +110,20 @@ def of_mesos(cluster: ClusterReading) -> Iterator[Finding]:
 @cluster_rule(Area.MARATHON, "versions", MARATHONS, foresees=True)
 def of_marathon(cluster: ClusterReading) -> Iterator[Finding]:
     """Compare the packages: over HTTP, every instance reports the leader's version."""
-    yield from _same(MARATHONS, _installed(cluster, "marathon"))
+    yield from _report_mixed_versions(MARATHONS, _read_installed_versions(cluster, "marathon"))
 
 
 @cluster_rule(Area.DOCKER, "versions", DOCKERS, foresees=True)
 def of_docker(cluster: ClusterReading) -> Iterator[Finding]:
     """Compare the packages of Docker, except on hosts to which the parameters give their own version."""
     own = {host.name for host in cluster.site.hosts if host.overrides.get("docker.version")}
-    installed = _installed(cluster, "docker")
-    yield from _same(DOCKERS, {host: version for host, version in installed.items() if host not in own})
+    installed = _read_installed_versions(cluster, "docker")
+    yield from _report_mixed_versions(
+        DOCKERS, {host: version for host, version in installed.items() if host not in own}
+    )
 
 
-def _installed(cluster: ClusterReading, role: Role) -> dict[str, str]:
+def _read_installed_versions(cluster: ClusterReading, role: Role) -> dict[str, str]:
     versions = {}
     for host in cluster.site.having(role):
         with suppress(RunbookError):  # the rule `packages` reports such a host
@@ -123,7 +131,7 @@ def _installed(cluster: ClusterReading, role: Role) -> dict[str, str]:
     return {name: version for name, version in versions.items() if version and version != UNREADABLE}
 
 
-def _same(cause: KnownCause, by_host: Mapping[str, str]) -> Iterator[Finding]:
+def _report_mixed_versions(cause: KnownCause, by_host: Mapping[str, str]) -> Iterator[Finding]:
     hosts: dict[str, list[str]] = {}
     for host, version in by_host.items():
         hosts.setdefault(version, []).append(host)

@@ -22,7 +22,7 @@ from runbook.remote.ssh.shell import MAIN
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import steps as mesos
-from runbook.services.overview.checks import _software
+from runbook.services.overview.checks import _check_software
 from runbook.services.overview.host_report import HostReport
 from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
@@ -196,7 +196,7 @@ def test_a_missing_dependency_is_found_before_any_host_is_asked(load: Load, tmp_
 
 def preflight(site: Site, model: ModelHost) -> Finding:
     model.given[ProgramPath] = None
-    return _software(site, HostReport(site.hosts[0], Output(status=0), model.facts(), {}))
+    return _check_software(site, HostReport(site.hosts[0], Output(status=0), model.facts(), {}))
 
 
 @pytest.mark.parametrize(

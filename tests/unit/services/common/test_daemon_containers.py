@@ -184,7 +184,7 @@ def test_only_the_chapter_of_the_daemon_is_refused(
 
 def test_preflight_stops_a_rollout_before_its_first_change() -> None:
     report = HostReport(NODE1, Output(status=0), running("marathon").facts(), {})
-    finding = preflight_checks._tools(SITE, report)
+    finding = preflight_checks._check_tools(SITE, report)
     assert (finding.severity, finding.cause) == (Severity.PROBLEM, "in containers")
     assert "marathon runs in the container box" in finding.evidence
 

@@ -34,7 +34,7 @@ def only_the_ids(monkeypatch):
         return [section for section in compared_sections(*arguments) if section.number == "2.2.1"]
 
     monkeypatch.setattr(changed, "compared_sections", sections)
-    monkeypatch.setattr(changed, "_last_error", lambda cluster, area, host: "")
+    monkeypatch.setattr(changed, "_find_last_error", lambda cluster, area, host: "")
 
 
 def member(myid):
@@ -106,7 +106,7 @@ def test_a_foreign_setting_is_not_shown_as_desired():
 
 @pytest.mark.parametrize(("cause", "is_compared"), [("app.image-missing", True), ("app.tasks-fail", False)])
 def test_a_missing_image_makes_the_registry_a_suspect(monkeypatch, cause, is_compared):
-    monkeypatch.setattr(changed, "_compared", lambda cluster, suspect: Comparison(*suspect))
+    monkeypatch.setattr(changed, "_compare_suspect", lambda cluster, suspect: Comparison(*suspect))
     site = Site.parse("name: x\nhosts: [{name: node1, address: 127.0.0.1, roles: [docker, registry]}]", Path("x.yml"))
     apps = PartStatus("apps", Severity.PROBLEM, "", {"/shop": "down"})
     diagnosis = Diagnosis({Finding("/shop", "", "", "", id=cause): ()}, has_cause=True)
