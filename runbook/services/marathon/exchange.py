@@ -76,13 +76,13 @@ def _raise_for(reason: str, answer: Answer) -> NoReturn:
         case 404:
             raise not_marathon(answer)
         case 409 if content and content.get("deployments") == []:
-            hint = "wait until the task has ended, and run it again"
+            hint = "wait until the task has ended, then repeat this command"
             raise AppLocked(f"{reason} (locked while a killed task ends)", hint, answer=answer)
         case 409 if content and "deployments" in content:
             ids = tuple(str(deployment["id"]) for deployment in content["deployments"])
             raise AppLocked(
                 f"{reason} (locked by {', '.join(ids)})",
-                "wait until that deployment ends, or roll it back; then run it again",
+                "wait until that deployment ends, or roll it back; then repeat this command",
                 answer=answer,
                 deployments=ids,
             )

@@ -132,7 +132,7 @@ class MesosMaster(_Daemon):
         if not cluster.leader:
             raise NoLeader(f"{self.name} knows no leader", _WAIT_FOR_LEADER, answer=answer)
         if cluster.leader != cluster.pid or not cluster.elected_time:
-            message = f"{self.name} does not lead, it names {address_of(cluster.leader)}"
+            message = f"{self.name} does not lead, it names {address_of(cluster.leader)} as the leader"
             raise NoLeader(message, "ask the leader", answer=answer)
         return answer, cluster
 

@@ -191,7 +191,7 @@ OF_SLAVES = (
         "mesos.slave-info-changed",
         "resources, attributes, hostname or port of a registered slave have changed",
         hint="chapter 3 restores the values of the parameters; if those have changed, it shows which tasks a reset"
-        " loses, and asks",
+        " loses, and asks for approval",
         command=apply(3),
         source=f"{_RECORDED}: slave-incompatible-*.log",
         pattern=re.compile(r"Incompatible (?:slave|agent) info detected"),

@@ -225,7 +225,7 @@ def _check_systemd(site: Site, report: HostReport, verifies: bool = False) -> Fi
         evidence = "firewalld is active: it must open the ports of the cluster, and a reload can remove Docker's rules"
         hint = (  # Docker 1.11 writes them again when firewalld announces a reload: libnetwork, setup_firewalld.go
             "open each port with firewall-cmd, with and without --permanent. After a reload, run `runbook status`; "
-            f"only if it misses Docker's rules, {RESTART_DOCKER}"
+            f"only if it reports Docker's rules as missing, {RESTART_DOCKER}"
         )
         return report.warning("firewalld", evidence, hint)
     if state == "degraded":
@@ -295,7 +295,7 @@ def _check_tools(site: Site, report: HostReport) -> Finding:
     if containers := report.containers(site):
         if report.host.read_only:
             return report.ok("in containers")
-        evidence = f"{'; '.join(map(str, containers.values()))}: the chapter of such a daemon is refused"
+        evidence = f"{'; '.join(map(str, containers.values()))}: the chapters refuse to manage a daemon in a container"
         return report.problem(
             "in containers",
             evidence,
@@ -339,9 +339,9 @@ def _check_zookeeper(site: Site, report: HostReport) -> Finding | None:
         return None
     _, evidences, hints = zip(*differences, strict=True)
     if any("ZOOPIDFILE" in evidence for evidence in evidences):
-        evidence = f"{'; '.join(evidences)}: 1.2 would not detect that ZooKeeper has started"
+        evidence = f"{'; '.join(evidences)}: section 1.2 would not detect that ZooKeeper has started"
         return report.problem("zookeeper-env.sh", evidence, "; ".join(hints))
-    evidence = f"{'; '.join(evidences)}: 1.2 and 1.3 would not find its logs"
+    evidence = f"{'; '.join(evidences)}: sections 1.2 and 1.3 would not find its logs"
     return report.warning("zookeeper-env.sh", evidence, "; ".join(hints))
 
 

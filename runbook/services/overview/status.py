@@ -116,7 +116,7 @@ def _read_status(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
     site = cluster.site
     asks: list[Ask] = [ask for role, ask in _ASKS.items() if site.having(role)]
     if not asks:
-        reason = f"no host has a role whose service status asks ({', '.join(_ASKS)}); the daily check reads the hosts"
+        reason = f"no host has a role that `status` can query ({', '.join(_ASKS)}); the daily check reads the hosts"
         return ClusterStatus(site.name, (), not_seen=(reason,))
 
     def parts_of(ask: Ask) -> list[PartStatus]:

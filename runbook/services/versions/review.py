@@ -145,7 +145,7 @@ def review(
     yield from _warn_of_other_zookeeper(site, host, survey)
     for component, version in _list_image_versions(site, host):
         if component is Component.MARIADB and (untried := unsupported(component, version)):
-            yield Finding(host.name, component, f"MariaDB {version} was never tried", untried.hint, Severity.WARNING)
+            yield Finding(host.name, component, f"MariaDB {version} was never tested", untried.hint, Severity.WARNING)
     yield from _warn_of_untested_versions(site, host, survey, refused={component for component, _ in refusals})
 
 

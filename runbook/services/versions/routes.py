@@ -173,7 +173,7 @@ class Hop:
                 reason = "an older server may not start on the newer data"
             case _:
                 return None
-        hint = f"set the version in the parameters to {self.current}; the way back is a restore ({GUIDE})"
+        hint = f"set the version in the parameters to {self.current}; to go back, restore a backup ({GUIDE})"
         return Refusal(f"{self} is a downgrade over newer data: {reason}", hint)
 
 

@@ -134,7 +134,7 @@ def test_a_host_with_two_slaves_cannot_be_drained(monkeypatch: pytest.MonkeyPatc
     cluster.slaves["by hand"] = own | {"id": "by hand", "pid": own["pid"].replace(":5051", ":5052")}
     with checks.masters_of(SITE) as masters:
         outcome = MachineState.ask(masters.leader(), SITE.hosts[2]).accounts_for_tasks(None, "node3")
-    assert (outcome.holds, outcome.text.partition(":")[0]) == (False, "it runs several slaves")
+    assert (outcome.holds, outcome.text.partition(":")[0]) == (False, "the host runs several slaves")
 
 
 @pytest.mark.parametrize(("slave", "left"), [("a-S0", True), ("a-S1", False)])

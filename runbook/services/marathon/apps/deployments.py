@@ -150,7 +150,7 @@ class AppStep(ApiStep[Marathon, State]):
             transition = self._with_writers(transition)
         if transition.gate is None or change.observed == fingerprint([transition]):
             return ()
-        hint = "run it again; a step of your own must return its change through `guarded`"
+        hint = "repeat this command; a step of your own must return its change through `guarded`"
         outcome = CheckOutcome(False, transition.describe(self.site.names), hint=hint, final=True)
         return (Precondition(f"the plan names the data of {self.name}", lambda: outcome),)
 
@@ -364,7 +364,9 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
 
         record_start(client.scale(self.name, self.app["instances"], force=self._may_force(client)))
         if not poll(has_shrunk, seconds=self.deadline, interval=INTERVAL):
-            raise ApplyFailed(f"{self.name}: scaling down did not end within {self.deadline:.0f} s", "run it again")
+            raise ApplyFailed(
+                f"{self.name}: scaling down did not end within {self.deadline:.0f} s", "repeat this command"
+            )
 
 
 @dataclass(frozen=True)
@@ -554,13 +556,13 @@ def follow(
     findings = explain_app(marathon, change.app_id, slaves, since=change.version)
     if progress.problem:
         message = f"{change.app_id}: the deployment ended without the desired result: {progress.problem}"
-        hint = "find out who else changes apps of this Marathon, then run it again"
+        hint = "find out who else changes apps of this Marathon, then repeat this command"
     else:
         state = error.message if error else str(progress)
         message = f"{change.app_id}: the deployment did not end within {deadline:.0f} s: {state}"
-        hint = "fix the cause and run it again, or roll the deployment back: Marathon keeps trying until then"
+        hint = "fix the cause and repeat this command, or roll the deployment back: Marathon keeps trying until then"
         if _is_stuck(findings):
-            hint = "end the deployment as described, and run it again"
+            hint = "end the deployment as described, then repeat this command"
     raise DeploymentFailed(f"{message}\n{findings}", hint, result=findings)
 
 

@@ -77,7 +77,7 @@ OUTDATED = _define_cause(
 STUCK = KnownCause(
     "app.deployment-lost-count",
     "a deployment does not end, although all tasks are new and healthy",
-    hint="if this lasts, end it without a rollback",
+    hint="if this persists, cancel the deployment without a rollback",
     command="curl -X DELETE {url}",
     source="recorded from Marathon 1.1.1",
     kind=Kind.EFFECT,
@@ -127,7 +127,7 @@ def explain_actions(app: MarathonApp, deployment: Mapping[str, Any], url: str) -
             evidence = f"{result['taskId']}: {result['name']} fails"
             yield NOT_READY.finding(hosts.get(result["taskId"], ""), evidence, app=app.id)
         if action["action"] == "RestartApplication" and not unready and _are_tasks_replaced(app, deployment["version"]):
-            evidence = f"{deployment['id']}: 1.1.1 can lose count when its leader changes"
+            evidence = f"{deployment['id']}: Marathon 1.1.1 can miscount the new tasks after a change of its leader"
             yield STUCK.finding("", evidence, url=f"{url}/v2/deployments/{deployment['id']}?force=true")
 
 

@@ -104,7 +104,7 @@ def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
         return CheckOutcome(False, f"Marathon has no app or group {name}", hint=hint, final=True)
     if waiting := [member for member in apps if not is_rolled_out(member)]:
         return CheckOutcome(
-            False, _describe_counts(waiting), hint=f"find out why {name} does not run, and run it again"
+            False, _describe_counts(waiting), hint=f"find out why {name} does not run, then repeat this command"
         )
     return CheckOutcome(True, _describe_counts(apps))
 
@@ -205,7 +205,7 @@ class AppRollout:
     def _combine_errors(self, result: ApplyResult) -> ApplyFailed | GateRefused:
         lines = [f"{name} ({self._site.app_origin(name[1:])}): {error}" for name, error in self._errors.items()]
         if dependent := sorted(self._stopped - self._errors.keys()):
-            lines.append(f"left as they are, because they depend on that: {first(dependent, NAMED)}")
+            lines.append(f"not changed, because they depend on the apps above: {first(dependent, NAMED)}")
         kind = GateRefused if all(isinstance(error, GateRefused) for error in self._errors.values()) else ApplyFailed
         return kind("\n".join(lines), "then rerun the chapter; apps that are up to date are left alone", result=result)
 

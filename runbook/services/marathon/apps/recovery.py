@@ -123,7 +123,7 @@ class CrashDrill:
             raise output.error
         pid = facts(output.stdout).get("killed") if output.ok else None
         if pid is None:
-            reason = output.stderr.strip() or "no process has its id and the app's command"
+            reason = output.stderr.strip() or "no process has the task's id and the app's command"
             raise StepFailed(f"{self.host}: {self.task['id']} not found: {reason}", "check the app's tasks and retry")
         test.confirm()
         return int(pid)

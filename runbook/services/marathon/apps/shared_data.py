@@ -119,7 +119,8 @@ class DataWriters:
                 writers = list(_list_writers(self._listing or fresh))
         except ServiceError as error:
             raise StepFailed(
-                f"could not list the other apps that may use its data: {error.message}", error.hint or "run it again"
+                f"could not list the other apps that may use its data: {error.message}",
+                error.hint or "repeat this command",
             ) from error
         for app in map(MarathonApp.of, self._planned):
             writers += [_Writer(app.id, volume, app.constraints) for volume in app.volumes]

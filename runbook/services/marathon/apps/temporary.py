@@ -160,7 +160,7 @@ class TemporaryApp:
                 change = marathon.put(desired, force=True)
             follow(marathon, change, slaves=lambda: slaves_of(self.site))
         except DeploymentFailed as error:
-            return CheckOutcome(False, error.message, hint="fix the cause and run it again", final=True)
+            return CheckOutcome(False, error.message, hint="fix the cause, then repeat this command", final=True)
         return None
 
 

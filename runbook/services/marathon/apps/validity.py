@@ -50,14 +50,18 @@ def require_addressable(name: str) -> None:
     """Raise AppInvalid for an id under which Marathon creates an app that can then be neither read nor changed."""
     if match := _ROUTE.fullmatch(app_id(name)):
         word = match["word"] or match["last"]
-        raise AppInvalid(f"{app_id(name)}: Marathon's API takes `/{word}` in an id for a route", "choose another id")
+        raise AppInvalid(
+            f"{app_id(name)}: Marathon's API mistakes `/{word}` in an id for one of its own paths", "choose another id"
+        )
 
 
 def require_free_id(name: str, ids: Iterable[str]) -> None:
     """Raise AppInvalid if one of the apps `ids` is in a group with this id, or has the id of a group around it."""
     for other in ids:
         if other.startswith(f"{name}/") or name.startswith(f"{other}/"):
-            raise AppInvalid(f"{name} cannot exist beside {other}: an id is an app or a group", "choose another id")
+            raise AppInvalid(
+                f"{name} cannot exist beside {other}: one id cannot name both an app and a group", "choose another id"
+            )
 
 
 def refusals(
@@ -104,7 +108,7 @@ def _merge_update(current: App | None, request: App) -> App:
 def _check_command(app: App) -> Iterator[str]:
     """Yield the rules that `cmd`, `args` and `executor` break."""
     if "cmd" in app and "args" in app:
-        yield "args: remove it, even if it is empty, or remove cmd"
+        yield "args: cannot be combined with cmd, even if it is empty: remove one of them"
     if app.keys().isdisjoint(("cmd", "args", "container")):
         yield "cmd: an app needs cmd, args or a container"
     if app.get("cmd") == "":
@@ -125,7 +129,7 @@ def _check_values(app: App) -> Iterator[str]:
             yield f"constraints: {' '.join(words)} is not FIELD OPERATOR [VALUE] with one of {', '.join(_OPERATORS)}"
     for name, value in app.get("env", {}).items():
         if is_reference(value) and not is_reference(value, names_of_secrets(app)):
-            yield f"env.{name}: this version has no secrets of its own"
+            yield f"env.{name}: this version of Marathon has no secret store"
 
 
 def _check_container(app: App) -> Iterator[str]:

@@ -65,7 +65,7 @@ _BY_SHORTAGE = {
     Shortage.MISREAD: _define_cause(
         "attribute-misread",
         "Marathon misreads the attribute of a constraint",
-        "give the attribute a text as its value, such as r1 (this resets the slave), or upgrade Marathon",
+        "give the attribute a non-numeric value, such as r1 (this resets the slave), or upgrade Marathon",
         "Marathon 1.1.1, Constraints.scala",
     ),
     Shortage.CONSTRAINT: _define_cause(

@@ -267,7 +267,7 @@ class MarathonService(ConfiguredDaemon):
             is_lost = name in flags.running and loses(flags, name)
             if is_lost and not same_znode(None, flags.next_value(name) or "", url):
                 message = f"a restart of {PROGRAM} would lose {flags.running[name].masked_option}"
-                raise StepFailed(message, "apply its chapter first, which writes that flag")
+                raise StepFailed(message, "apply chapter 4 first, which writes that flag")
 
     def _compare_process(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}

@@ -90,7 +90,7 @@ def declared(cluster: ClusterReading) -> Iterator[Finding]:
         if name not in apps:
             yield MISSING.finding(name, f"Marathon has no app {name}", chapter=chapter)
         elif apps[name].instances < count:
-            evidence = f"Marathon is to run {plural(apps[name].instances, 'instance')}, the parameters ask for {count}"
+            evidence = f"Marathon is set to {plural(apps[name].instances, 'instance')}, the parameters ask for {count}"
             yield SCALED_DOWN.finding(name, evidence, chapter=chapter)
 
 
@@ -261,5 +261,5 @@ def _merge_by_cause(findings: Iterable[Finding]) -> Iterator[Finding]:
         by_cause.setdefault(finding.id, []).append(finding)
     for finding, *others in by_cause.values():
         hosts = dict.fromkeys(host for item in (finding, *others) for host in item.involves)
-        more = f"; {plural(len(others), 'further task')} alike" if others else ""
+        more = f"; the same for {plural(len(others), 'further task')}" if others else ""
         yield replace(finding, evidence=f"{finding.evidence}{more}", involves=tuple(hosts))

@@ -42,14 +42,14 @@ NO_CONTAINER = KnownCause(
 PAUSED = KnownCause(
     "app.container-paused",
     "the container of a task is paused",
-    hint="let it continue, unless it was paused for a snapshot",
+    hint="resume it, unless it was paused for a snapshot",
     on_host="docker unpause {container}",
     source="docker-pause(1)",
 )
 SUSPENDED = KnownCause(
     "app.task-suspended",
     "a process of a task is suspended",
-    hint="let it continue, unless it is being debugged",
+    hint="resume it, unless it is being debugged",
     on_host="kill -CONT {pids}",
     source="proc(5): the state T",
 )

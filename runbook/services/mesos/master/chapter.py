@@ -228,7 +228,7 @@ class MesosMasters(MesosChapter):
             blamed = []
             problems.append("no log shows a master that was elected and recovered the registry")
         if silent and not problems:
-            return CheckOutcome.not_applicable(f"{silent}; 2.3 asks the masters")
+            return CheckOutcome.not_applicable(f"{silent}; section 2.3 asks the masters instead")
         leaders = dict.fromkeys(filter(None, named.values()))
         frame = logs.draw_milestones(reached, self.program, ELECTION).cells
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"

@@ -59,7 +59,7 @@ class MasterGuard:
             return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
         quorum = found_flags(self.site, host, "mesos_master").get("quorum")
         if quorum not in (None, str(self.site.quorum)):  # whether the others can spare it is judged by the majority
-            text = f"it keeps the quorum {quorum}, and the majority of the masters is {self.site.quorum}"
+            text = f"as_found keeps its quorum at {quorum}, but the site's masters need a quorum of {self.site.quorum}"
             hint = "add the missing masters to `hosts`, or remove mesos_master.quorum from as_found"
             return CheckOutcome(False, text, hint=hint, final=True)
         return settings_in_place(self.site, self.hosts, host, self.settings, change, MASTER)

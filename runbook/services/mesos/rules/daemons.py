@@ -36,7 +36,7 @@ class MasterDaemon(HostDaemon):
         if not has_replica(self.host, work_dir):
             raise StepFailed(
                 f"{work_dir} has no replica of the registry's log. Mount its disk, or apply chapter 2 while a quorum "
-                "of the others runs: masters that are all empty begin a new registry"
+                "of the others runs: if no master has a replica, they start with an empty registry"
             )
 
 
@@ -69,7 +69,7 @@ class SlaveDaemon(HostDaemon):
 
     def require_former_state(self) -> None:
         if is_down(self.cluster, self.host.name):
-            raise StepFailed("it was drained, and the operation return_slaves starts it")
+            raise StepFailed("the slave was drained: start it with the operation return_slaves")
 
 
 RULES = (*rules_of(MasterDaemon), *rules_of(SlaveDaemon))

@@ -167,7 +167,7 @@ def _explain_unreachable(host: HostFacts, address: str, *, has_peers: bool) -> s
         return "is the loopback" if has_peers else ""
     interface = next((interface for interface, own in host.need(Interfaces()) if own == address), None)
     if interface is None:
-        return f"is no address of {host.name}"
+        return f"is not an address of {host.name}"
     if has_peers and is_bridge(interface):
         return f"is the address of {interface}, a bridge for containers"
     return ""

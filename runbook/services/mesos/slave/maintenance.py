@@ -87,7 +87,7 @@ class MachineState:
         """
         if len(self.connected) > 1:
             hint = "stop the slave that was started by hand, and end its tasks; then run this again"
-            return CheckOutcome(False, f"it runs several slaves: {', '.join(self.connected)}", hint=hint)
+            return CheckOutcome(False, f"the host runs several slaves: {', '.join(self.connected)}", hint=hint)
         if self.is_active:
             return CheckOutcome(True, f"its slave is active, with {plural(len(self.tasks), 'task')}")
         text = f"its slave is not {'registered' if self.slave is None else 'active'}"
@@ -112,7 +112,7 @@ class MachineState:
     def has_drained(self) -> CheckOutcome:
         """Check that DRAIN_AGENT is not in progress: until it ends, the leader refuses REACTIVATE_AGENT."""
         draining = self.drain_state == "DRAINING"
-        text = f"it is still ending {plural(len(self.tasks), 'task')}" if draining else "no task is being ended"
+        text = f"the slave is still ending {plural(len(self.tasks), 'task')}" if draining else "no task is being ended"
         return CheckOutcome(not draining, text, hint="read the log of the slave; run this again when they have ended")
 
     @property
@@ -178,8 +178,8 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         if not (outcome := state.accounts_for_tasks(self.hosts, self.host.name)).holds:
             return outcome
         if others := [task for task in state.tasks if task not in self.ending]:
-            text = f"the end of {first(others, 3)} was not approved"
-            return CheckOutcome(False, text, hint="drain it again, which plans with the tasks that run there now")
+            text = f"the drain would kill {first(others, 3)}, which you have not approved"
+            return CheckOutcome(False, text, hint="repeat the drain: its new plan has the current tasks")
         left = len(state.tasks)
         return CheckOutcome(True, f"{plural(left, 'task')} left that cannot move" if left else "none is left")
 
@@ -219,7 +219,9 @@ def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | N
     """
     machine, hint = MachineState.ask(masters.leader(), host), f"read the log of the slave on {host.name}"
     if machine.mode != "down":
-        return CheckOutcome(False, f"it is {machine.mode}, and may receive tasks", hint="drain it again")
+        return CheckOutcome(
+            False, f"its maintenance mode is {machine.mode}, so it may receive tasks", hint="drain it again"
+        )
     if machine.slave is not None and machine.drain_state != "DRAINED":
         return CheckOutcome(False, f"{machine.slave.id} is {machine.drain_state or 'still registered'}", hint=hint)
     with Hosts.of(site) if hosts is None else nullcontext(hosts) as connections:

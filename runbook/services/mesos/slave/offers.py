@@ -113,4 +113,4 @@ def _find_risky_settings(
     if site.having("marathon") and version_numbers(site.marathon.version) < (1, 2):  # Constraints.scala of 1.1.7
         for name, value in parse_attributes(flags.get("attributes")).items():
             if not isinstance(value, str):
-                yield f"Marathon 1.1 reads its attribute {name} as empty: for constraints, use a text such as r1"
+                yield f"Marathon 1.1 reads its attribute {name} as empty: for constraints, use a non-numeric value"

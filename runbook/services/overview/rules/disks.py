@@ -223,7 +223,9 @@ def mounted(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
             if content is not SYSTEM and PurePosixPath(path).is_relative_to(mount)
         ]
         if held and PurePosixPath(above := host.need(Disk(str(mount))).mount) in mount.parents:
-            evidence = f"/etc/fstab lists {mount}, but it is a part of {above}; it should hold {held[-1].name}"
+            evidence = (
+                f"/etc/fstab lists {mount}, but it is only a directory on {above}; it should hold {held[-1].name}"
+            )
             yield NOT_MOUNTED.finding(host.name, evidence, mount=str(mount))
 
 

@@ -87,7 +87,7 @@ LOGGED = (
     KnownCause(
         "host.process-crashed",
         "a process crashed",
-        hint="read its own log at that time",
+        hint="read that program's log for the time of the crash",
         source="Linux, arch/x86/mm/fault.c",
         kind=Kind.RISK,
         severity=Severity.WARNING,

@@ -38,7 +38,11 @@ def _define_risk(
 UNKNOWN = _define_risk("unknown", "the version of a package is unknown", "{hint}")
 UNFIT = _define_risk("unfit", "an installed version is unfit", "{hint}")
 UNFINISHED = _define_risk(
-    "restart-pending", "an upgrade is unfinished", "apply chapters 2 to 4, which restart it", "2-4", Severity.WARNING
+    "restart-pending",
+    "an upgrade is unfinished",
+    "apply chapters 2 to 4, which restart the daemon",
+    "2-4",
+    Severity.WARNING,
 )
 ZOOKEEPERS = _define_risk(
     "zookeeper-differs",

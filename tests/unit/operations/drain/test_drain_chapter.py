@@ -139,7 +139,7 @@ def test_app_leaves_its_data_only_behind_the_gate_for_that(cluster: FakeSlaves) 
 
 def test_task_that_starts_after_the_gates_is_not_ended(cluster: FakeSlaves) -> None:
     cluster.after_scaling = lambda: cluster.deploy("/late", "node3")
-    with pytest.raises(CheckFailed, match=r"the end of late\.\d was not approved"):
+    with pytest.raises(CheckFailed, match=r"the drain would kill late\.\d, which you have not approved"):
         drain()
     assert "down" not in cluster.requests
 

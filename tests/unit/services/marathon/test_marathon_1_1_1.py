@@ -253,7 +253,7 @@ def test_an_update_extracts_what_the_creation_did() -> None:
     ("fields", "reason"),
     [
         ({"backoffSeconds": 0.5}, "backoffSeconds: must be a whole number"),
-        ({"id": "/shop/tasks"}, "takes `/tasks` in an id for a route"),
+        ({"id": "/shop/tasks"}, "mistakes `/tasks` in an id for one of its own paths"),
         ({"id": "/shop/versions/web"}, "takes `/versions`"),
         ({"id": "/shop/restart"}, "takes `/restart`"),
     ],

@@ -613,7 +613,10 @@ def test_unhealthy_tasks_give_one_finding() -> None:
     sick = [task(1, host=name, healthCheckResults=[{"alive": False, "lastFailureCause": "404"}]) for name in NAMES]
     app = in_11(HELLO | {"healthChecks": [{"path": "/ok"}]}, tasks=sick, tasksRunning=3, tasksUnhealthy=3)
     finding, _ = model(three(), [app]).found(app_rules.tasks)
-    assert (finding.evidence, finding.involves) == ("node1: 404 (HTTP /ok of hello.1); 2 further tasks alike", NAMES)
+    assert (finding.evidence, finding.involves) == (
+        "node1: 404 (HTTP /ok of hello.1); the same for 2 further tasks",
+        NAMES,
+    )
 
 
 def test_apps_are_compared_with_the_parameters() -> None:

@@ -248,7 +248,7 @@ def test_masters_join_only_when_the_running_ones_have_room_for_them(ensemble: Ma
     ("host", "more", "text"),
     [
         ("node4", "", "node4 does not have the role mesos_master"),
-        ("node1", "as_found: {mesos_master.quorum: {node1: '1'}}", "it keeps the quorum 1, and the majority"),
+        ("node1", "as_found: {mesos_master.quorum: {node1: '1'}}", "as_found keeps its quorum at 1, but"),
     ],
 )
 def test_no_master_starts_without_the_role_or_with_another_quorum(host: str, more: str, text: str) -> None:
