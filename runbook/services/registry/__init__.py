@@ -1,4 +1,4 @@
-"""The private registry (document 7). Begin with `chapter`.
+"""The private registry (2016 guide, 7). Begin with `chapter`.
 
 - `client`: `Registry`, a client of the HTTP API, with `auth`, `errors`, `names` and `manifests`.
 - `tables`: the content of a registry as tables.

@@ -1,4 +1,4 @@
-"""A registry that runs as an app of Marathon. It is one of the `apps`: chapter 7 and the part `registry` omit it.
+"""Recognise a registry that runs as a Marathon app. Chapter 7 and the backup part `registry` omit such an app.
 
 Source: 'Configuring a registry' of docker/distribution.
 """
@@ -32,7 +32,7 @@ def has_directory(app: App) -> bool:
 
 
 def how_to_save(app: App) -> str:
-    """Return the hint for a registry whose images no backup has."""
+    """Return a hint on how to back up the images of a registry app that no backup covers."""
     if has_directory(app):
         return f"add {app['id']} to backups.data, or back up with --data {app['id']}"
     return f"save its storage by other means; or mount a host's directory at {STORAGE}, and add the app to backups.data"

@@ -104,7 +104,7 @@ class RegistryAuth(AuthBase):
         self._timeouts = timeouts
         self._lock = threading.RLock()
         self._basic = False
-        self._required: dict[tuple[str, ...], _TokenRequest] = {}  # by scope of the request (_scope)
+        self._required: dict[tuple[str, ...], _TokenRequest] = {}  # by scope of the request (_derive_scope)
         self._tokens: dict[_TokenRequest, _Token] = {}
 
     @property
@@ -114,9 +114,9 @@ class RegistryAuth(AuthBase):
 
     def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
         with self._lock:
-            required = self._required.get(_scope(str(request.method), str(request.url)))
+            required = self._required.get(_derive_scope(str(request.method), str(request.url)))
             if required is not None:
-                request.headers["Authorization"] = f"Bearer {self._token(required).reveal()}"
+                request.headers["Authorization"] = f"Bearer {self._get_token(required).reveal()}"
             elif self._basic and (credentials := self._credentials_for(self.registry)) is not None:
                 request = basic_auth(*credentials)(request)
         return request
@@ -134,27 +134,28 @@ class RegistryAuth(AuthBase):
         offered = {challenge.scheme: challenge for challenge in challenges(refusal.headers.get("www-authenticate", ""))}
         with self._lock:
             if "bearer" in offered:
-                required, scope = _TokenRequest.of(offered["bearer"]), _scope(method, refusal.url)
+                required, scope = _TokenRequest.of(offered["bearer"]), _derive_scope(method, refusal.url)
                 token = self._tokens.get(required)
                 if token is not None and self._required.get(scope) == required and token.issued < since:
                     del self._tokens[required]  # refused, and not yet replaced by another thread
                 self._required[scope] = required
-                self._token(required)
+                self._get_token(required)
             elif "basic" in offered and self._credentials_for(self.registry) is not None:
                 self._basic = True
             else:
                 schemes = ", ".join(offered) or "no scheme given"
                 raise CredentialsRefused(f"{refusal.url} asks for credentials ({schemes})", _HINT, answer=refusal)
 
-    def _token(self, required: _TokenRequest) -> Secret:
-        """Return the stored token, or request a new one if there is none or it has expired."""
+    def _get_token(self, required: _TokenRequest) -> Secret:
+        """Return the cached token. If there is none or it has expired, request a new one and cache it."""
         token = self._tokens.get(required)
         if token is None or token.expires <= time.monotonic():
             token = self._tokens[required] = self._request_token(required)
         return token.value
 
     def _request_token(self, required: _TokenRequest) -> _Token:
-        server, path = self._token_server(required.realm)
+        """Request a token from the token server. Raises CredentialsRefused and other ServiceErrors."""
+        server, path = self._split_token_url(required.realm)
         params = {"service": required.service, "scope": list(required.scopes) or None, "account": self.user}
         started = time.monotonic()
         try:
@@ -177,7 +178,7 @@ class RegistryAuth(AuthBase):
                 raise CredentialsRefused(message, _HINT) from error
             raise type(error)(message, error.hint) from error  # without its answer, which is not the registry's
 
-    def _token_server(self, realm: str) -> tuple[str, str]:
+    def _split_token_url(self, realm: str) -> tuple[str, str]:
         """Split the URL of a token server into its base URL, and its path with the query."""
         try:
             parts = urlsplit(realm)
@@ -214,6 +215,7 @@ class RegistryAuth(AuthBase):
 
 
 def _parse_token(answer: Answer, started: float) -> _Token:
+    """Parse the answer of a token server, and register the token for masking. Raises UnexpectedAnswer."""
     content = answer.json()
     value = (content.get("token") or content.get("access_token")) if isinstance(content, dict) else None
     try:
@@ -230,7 +232,7 @@ def _parse_token(answer: Answer, started: float) -> _Token:
     return _Token(Secret(value), time.monotonic(), started + max(lifetime - _MARGIN, lifetime / 2))
 
 
-def _scope(method: str, url: str) -> tuple[str, ...]:
+def _derive_scope(method: str, url: str) -> tuple[str, ...]:
     """Return the parts of a request that determine its token: method, repository, and source of a blob mount."""
     parts = urlsplit(url)
     repository = _REPOSITORY.search(parts.path)

@@ -70,7 +70,7 @@ class Certificate:
                 refuse(field, f"cannot read {path}: {error.strerror}", "put the file there, or correct the path")
         if not problems:
             host = site.registry_address.rpartition(":")[0]
-            for field, message, hint in _problems(contents, tls.key, host, now or datetime.now(UTC)):
+            for field, message, hint in _find_problems(contents, tls.key, host, now or datetime.now(UTC)):
                 refuse(field, f"{getattr(tls, field)} {message}", hint)
         if problems:
             raise ParameterError(problems)
@@ -82,7 +82,9 @@ class Certificate:
         return x509.load_pem_x509_certificates(self.chain)[0].not_valid_after_utc
 
 
-def _problems(contents: dict[str, bytes], key_file: Path, host: str, now: datetime) -> Iterator[tuple[str, str, str]]:
+def _find_problems(
+    contents: dict[str, bytes], key_file: Path, host: str, now: datetime
+) -> Iterator[tuple[str, str, str]]:
     """Yield field, message and hint of each problem with the contents of the files."""
     certificates = {}
     for field in ("certificate", "ca"):
@@ -93,27 +95,27 @@ def _problems(contents: dict[str, bytes], key_file: Path, host: str, now: dateti
             return
     chain, authorities = certificates["certificate"], certificates["ca"]
     own = chain[0]
-    yield from _key_problems(contents["key"], key_file, own)
+    yield from _find_key_problems(contents["key"], key_file, own)
     if now >= own.not_valid_after_utc:
         yield "certificate", f"expired on {own.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", "get a new certificate"
     if now < own.not_valid_before_utc:
         begins = f"{own.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
         yield "certificate", f"is not valid before {begins}", "check the clock of this machine, or wait"
-    if not _matches(own, host):
+    if not _is_valid_for(own, host):
         yield (
             "certificate",
-            f"is valid for {', '.join(_names(own)) or 'no address'}, but the registry's address is {host}",
+            f"is valid for {', '.join(_list_alt_names(own)) or 'no address'}, but the registry's address is {host}",
             f"get a certificate with the subject alternative name {'IP' if _is_address(host) else 'DNS'}:{host} "
             "(Docker ignores the common name)",
         )
-    usages = _extension(own, x509.ExtendedKeyUsage)
+    usages = _find_extension(own, x509.ExtendedKeyUsage)
     if usages is not None and _SERVER.isdisjoint(usages):
         yield (
             "certificate",
             "may not be used by a server",
             "get a certificate with serverAuth in its extended key usages, or without any",
         )
-    if (root := _root(chain, authorities)) is None:
+    if (root := _find_root_ca(chain, authorities)) is None:
         subjects = ", ".join(ca.subject.rfc4514_string() or "a CA without a name" for ca in authorities)
         yield (
             "certificate",
@@ -125,7 +127,8 @@ def _problems(contents: dict[str, bytes], key_file: Path, host: str, now: dateti
         yield "ca", f"expired on {root.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", "renew the CA"
 
 
-def _key_problems(content: bytes, file: Path, certificate: x509.Certificate) -> Iterator[tuple[str, str, str]]:
+def _find_key_problems(content: bytes, file: Path, certificate: x509.Certificate) -> Iterator[tuple[str, str, str]]:
+    """Yield field, message and hint of each problem with the private key: its mode, format or certificate."""
     mode = file.stat().st_mode
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
         hint = f"chmod 600 {quote(file)}"
@@ -143,24 +146,24 @@ def _key_problems(content: bytes, file: Path, certificate: x509.Certificate) -> 
         yield "key", "belongs to another certificate", "use the key with which registry.tls.certificate was created"
 
 
-def _extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
+def _find_extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
         return None
 
 
-def _names(certificate: x509.Certificate) -> tuple[str, ...]:
+def _list_alt_names(certificate: x509.Certificate) -> tuple[str, ...]:
     """Return the DNS names and IP addresses in the subject alternative names of a certificate."""
-    names = _extension(certificate, x509.SubjectAlternativeName)
+    names = _find_extension(certificate, x509.SubjectAlternativeName)
     if names is None:
         return ()
     return (*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress)))
 
 
-def _matches(certificate: x509.Certificate, host: str) -> bool:
+def _is_valid_for(certificate: x509.Certificate, host: str) -> bool:
     """Return whether the certificate is valid for `host`, a DNS name or an IP address."""
-    names = [name.lower() for name in _names(certificate)]
+    names = [name.lower() for name in _list_alt_names(certificate)]
     label, _, domain = host.partition(".")
     return host in names or bool(label and domain and not _is_address(host) and f"*.{domain}" in names)
 
@@ -173,7 +176,9 @@ def _is_address(host: str) -> bool:
     return True
 
 
-def _root(chain: Sequence[x509.Certificate], authorities: Sequence[x509.Certificate]) -> x509.Certificate | None:
+def _find_root_ca(
+    chain: Sequence[x509.Certificate], authorities: Sequence[x509.Certificate]
+) -> x509.Certificate | None:
     """Return the CA that signed `chain[0]`, directly or through intermediate certificates; None if none did."""
     current = chain[0]
     for _ in range(CHAIN_LENGTH):
@@ -190,7 +195,7 @@ def _root(chain: Sequence[x509.Certificate], authorities: Sequence[x509.Certific
 
 def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
     """Return whether `authority` is a CA (Go requires this of an issuer) and has signed `certificate`."""
-    constraints = _extension(authority, x509.BasicConstraints)
+    constraints = _find_extension(authority, x509.BasicConstraints)
     if constraints is None or not constraints.ca:
         return False
     try:

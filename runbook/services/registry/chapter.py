@@ -94,7 +94,7 @@ class RegistryChapter(ChapterWithApps):
     @section("7.2 present", "Registries that Docker trusts")
     def show_trust(self) -> Table:
         """7.2: show which registries Docker trusts on each host, and where that is configured."""
-        return trust.table(self.site, self._trusts(), self._ca)
+        return trust.table(self.site, self._read_trusts(), self._ca)
 
     @section("7.2", "Docker trusts the registry")
     def configure_trust(self) -> ApplyResult:
@@ -106,12 +106,12 @@ class RegistryChapter(ChapterWithApps):
 
         A plan names the apps of the tasks that earlier chapters will start (`expected_tasks`).
         """
-        self._require_registry_left_out()
-        trusts = self._trusts()
-        trust_steps = partial(self._trust_steps, unused=dict(trusts), due=self._due_apps(trusts))
+        self._check_unselected_registry()
+        trusts = self._read_trusts()
+        trust_steps = partial(self._build_trust_steps, unused=dict(trusts), due=self._find_due_apps(trusts))
         return one_at_a_time(self.dockers.for_daemons(), trust_steps, trusts, "trust in the registry")
 
-    def _due_apps(self, trusts: Mapping[str, Trust]) -> frozenset[str]:
+    def _find_due_apps(self, trusts: Mapping[str, Trust]) -> frozenset[str]:
         """Return the apps that earlier chapters will start, if this is a plan in which Docker may be restarted."""
         if self.mode is not Mode.PLAN or self._chapter_run.is_included:
             return frozenset()
@@ -121,9 +121,9 @@ class RegistryChapter(ChapterWithApps):
                 return due_apps(self.site)
         return frozenset()
 
-    def _trust_steps(self, host: HostParameters, unused: dict[str, Trust], due: frozenset[str]) -> Sequence[Step]:
-        """Return the steps of one host. Its first plan takes its reading out of `unused`; a later one reads again."""
-        current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
+    def _build_trust_steps(self, host: HostParameters, unused: dict[str, Trust], due: frozenset[str]) -> Sequence[Step]:
+        """Return the trust steps of one host. Take its state out of `unused`, or read the host if it is not there."""
+        current = unused.pop(host.name, None) or self._read_trusts(host.name)[host.name]
         # An operation that includes this section starts no app before it.
         tasks = None if self._chapter_run.is_included else ExpectedTasks.on(self.site, host, due)
         return steps.trust_steps(self.site.on(host), current, self.mode, self._ca, tasks=tasks)
@@ -135,7 +135,7 @@ class RegistryChapter(ChapterWithApps):
             "Docker host",
             "trusts the registry",
             with_systemd("Docker trusts the registry", self.dockers),
-            lambda hosts: checks.trusted(self.site, self._trusts(*(host.name for host in hosts)), self._ca),
+            lambda hosts: checks.trusted(self.site, self._read_trusts(*(host.name for host in hosts)), self._ca),
             deadline=20.0,
         )
 
@@ -150,7 +150,7 @@ class RegistryChapter(ChapterWithApps):
         If the new container does not answer, the former one returns. Raises ApplyFailed, CheckFailed and GateRefused.
         """
         return self.members.rolling(
-            self._container_steps(),
+            self._build_container_steps(),
             until=lambda _: checks.answers(self.site, self.certificate),
             name="docker run registry",
             patience=30.0,
@@ -161,7 +161,7 @@ class RegistryChapter(ChapterWithApps):
     @section("7.4.1", "Container")
     def check_container(self) -> CheckResult:
         """7.4.1, check: the container is running."""
-        return self.check("the registry's container is running", self._up, deadline=30.0)
+        return self.check("the registry's container is running", self._probe_container, deadline=30.0)
 
     @section("7.4.2", "Log")
     def show_logs(self, lines: int = 8) -> Table:
@@ -213,7 +213,7 @@ class RegistryChapter(ChapterWithApps):
     def show_repositories(self) -> Table:
         """7.4.6: show the repositories, with the number, size and age of their images, as they are now."""
         self._surveyed = None
-        content, extent = self._survey()
+        content, extent = self._read_content()
         return self._live("registry", Table(for_people(repositories_table(content)), extent))
 
     @section("7.4.6 tags", "Tags")
@@ -222,7 +222,7 @@ class RegistryChapter(ChapterWithApps):
 
         Like `show_layers`, this shows the content that `show_repositories` has read, so that the tables agree.
         """
-        content, extent = self._survey()
+        content, extent = self._read_content()
         frame = for_people(tags_table(content))
         caption = f"{plural(len(frame), 'tag')} of {extent}" if content.repositories else extent
         return Table(frame, caption, headings={"shared_with": "same image as"})
@@ -230,7 +230,7 @@ class RegistryChapter(ChapterWithApps):
     @section("7.4.6 layers", "Layers")
     def show_layers(self) -> Table:
         """7.4.6: show the layers, the largest first, and the images that share them."""
-        content, extent = self._survey()
+        content, extent = self._read_content()
         caption = f"layers of {extent}" if content.repositories else extent
         return Table(for_people(layers_table(content)), caption, headings={"used_by": "used by"})
 
@@ -288,8 +288,8 @@ class RegistryChapter(ChapterWithApps):
     def _ca(self) -> bytes:
         return self.certificate.ca if self.certificate else b""
 
-    def _require_registry_left_out(self) -> None:
-        """Before Docker is restarted, check what 7.4 needs of a registry that `--hosts` keeps from being changed."""
+    def _check_unselected_registry(self) -> None:
+        """Check that the registry answers if `--hosts` excludes its host: 7.4 needs it after Docker's restart."""
         is_left_out = self.members.managed() and not self.members.selected()
         if self.mode is Mode.VERIFY or not is_left_out or self._chapter_run.scope.last or self._chapter_run.is_included:
             return
@@ -309,10 +309,10 @@ class RegistryChapter(ChapterWithApps):
         server = site.images.get(site.registry.image)
         return [site.registry_address, settings, server and server.tag, sha256(self._ca)]
 
-    def _trusts(self, *names: str) -> dict[str, Trust]:
+    def _read_trusts(self, *names: str) -> dict[str, Trust]:
         return trust.of(self.dockers.only(*names) if names else self.dockers, self.site.registry_address or "")
 
-    def _container_steps(self) -> tuple[Step, ...]:
+    def _build_container_steps(self) -> tuple[Step, ...]:
         access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
         certificate = self.certificate
         if certificate and self.site.as_found:
@@ -324,7 +324,8 @@ class RegistryChapter(ChapterWithApps):
     def _version_probe(self) -> str:
         return f"docker exec {quote(self.site.registry.container)} registry --version | head -n 1"
 
-    def _up(self) -> CheckOutcome:
+    def _probe_container(self) -> CheckOutcome:
+        """Check that the registry's container is running, and record the registry's version."""
         (report,) = inspect(self.members, self.site.registry.container, lines=1)
         if report.running:
             (output,) = self.members.run(self._version_probe).values()
@@ -332,8 +333,8 @@ class RegistryChapter(ChapterWithApps):
                 self.versions(report.host.name, {"registry": version})
         return checks.container_up(report)
 
-    def _survey(self) -> tuple[Survey, str]:
-        """Return the content of the first `LISTED` repositories, and a caption with their number or the error."""
+    def _read_content(self) -> tuple[Survey, str]:
+        """Read and cache the first `LISTED` repositories. Return them, and a caption: their number, or the error."""
         if self._surveyed is None:
             try:
                 with Registry.of(self.site) as registry:

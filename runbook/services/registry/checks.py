@@ -2,7 +2,7 @@
 
 No host stays logged in to the registry: if it requires a user, Docker's client gets a temporary configuration that is
 removed when the script ends. Tags that the checks add on a host are removed again; the pushed image stays in the
-registry, as in the document. A name that already refers to another image, in the registry or on the host, is not
+registry, as in the 2016 guide. A name that already refers to another image, in the registry or on the host, is not
 overwritten.
 """
 
@@ -136,15 +136,15 @@ def reached(hosts: Hosts) -> CheckOutcome:
     if any(host.name in list_silent_hosts() for host in site.having("registry")):
         with Registry.of(site) as registry:
             registry.ping()  # fails at once on a dead host, for which each Docker would wait
-    script = _docker_commands(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
+    script = _build_client_script(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
     rows, failed, hints, evaluated = [], [], dict[str, None](), False
     hint: str | None
     outputs = hosts.having("docker").run(script, deadline=DEADLINE)
     for host, output in outputs.items():
-        commands = _commands(output)
+        commands = _parse_commands(output)
         evaluated = evaluated or bool(commands)
         if not commands:
-            text, hint = _no_output(output), "make sure that the host is up and its Docker running"
+            text, hint = _explain_missing_output(output), "make sure that the host is up and its Docker running"
         elif find_known(commands[-1].output) is None and NO_SUCH_IMAGE.search(commands[-1].output):
             rows.append((host, flag_cell(True, yes="✓ yes"), commands[-1].last_line))
             continue
@@ -195,7 +195,7 @@ def stored(hosts: Hosts) -> CheckOutcome:
     tags = [chosen] if chosen and is_known else sorted(image.tag for image in site.images.values())
     with Registry.of(site) as registry:
         for tag in tags:
-            repository, version = _repository_and_version(tag)
+            repository, version = _split_tag(tag)
             try:
                 manifest = registry.manifest(repository, version)
             except NotFound as error:
@@ -205,16 +205,17 @@ def stored(hosts: Hosts) -> CheckOutcome:
                         return CheckOutcome.not_evaluated(f"{NOT_SELECTED}: the push; {text}")
                     return CheckOutcome(False, text, hint="run this in mode apply: it pushes the image", final=True)
             else:
-                return _complete(hosts, manifest, version)
+                return _check_complete(hosts, manifest, version)
     return CheckOutcome.not_evaluated("no archive shows which image was pushed, and the registry has none of `images`")
 
 
-def _complete(hosts: Hosts, manifest: Manifest, version: str) -> CheckOutcome:
+def _check_complete(hosts: Hosts, manifest: Manifest, version: str) -> CheckOutcome:
+    """Run `on_disk` for a manifest, and return its outcome with the image's name and a table."""
     repository = manifest.repository
     disk = on_disk(hosts, manifest, version)
     if not disk.evaluated:
         return disk
-    table = pd.DataFrame([_disk_row(hosts, disk)], columns=_COLUMNS)
+    table = pd.DataFrame([_format_disk_row(hosts, disk)], columns=_COLUMNS)
     text = f"{repository}:{version} is {manifest.digest[:19]}…, {disk.text}"
     return CheckOutcome(disk.holds, text, table, _DAMAGED, blamed=disk.blamed)
 
@@ -238,7 +239,7 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
     )
     (output,) = hosts.having("registry").run(script, deadline=DEADLINE).values()
     if not output.ok:
-        return CheckOutcome(False, _no_output(output), hint=_DAMAGED)
+        return CheckOutcome(False, _explain_missing_output(output), hint=_DAMAGED)
     directory = PurePosixPath(storage, "repositories", manifest.repository)
     link = "".join(values(output.stdout, "link"))
     blobs = [line.split(" ") for line in values(output.stdout, "blob")]
@@ -250,7 +251,8 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
     return CheckOutcome(True, f"{directory}: {plural(len(blobs), 'blob')}, {total}, digests verified")
 
 
-def _disk_row(hosts: Hosts, disk: CheckOutcome) -> tuple[str, str, str]:
+def _format_disk_row(hosts: Hosts, disk: CheckOutcome) -> tuple[str, str, str]:
+    """Return the table row (step, host, result) for the outcome of `on_disk`."""
     if disk.holds:
         mark = "✓"
     elif disk.evaluated:
@@ -280,14 +282,14 @@ class _RoundTripFailed(Exception):
 
 
 def only_stored(hosts: Hosts) -> bool:
-    """Return whether `round_trip` pushes nothing, and checks the image that was pushed earlier."""
+    """Return whether `round_trip` only checks the image that was pushed earlier, and pushes nothing."""
     return hosts.mode is Mode.VERIFY or (hosts.mode is Mode.APPLY and hosts.targets.selected is not None)
 
 
 def has_test_image(site: Site) -> bool:
     """Return whether the registry is known to have the image that `round_trip` pushes."""
     tag = round_trip_image(site)
-    return tag is not None and bool(_is_there_if_known(site, tag))
+    return tag is not None and bool(_is_pushed_if_known(site, tag))
 
 
 def round_trip(hosts: Hosts) -> CheckOutcome:
@@ -327,53 +329,53 @@ def recording_push(hosts: Hosts) -> Iterator[None]:
         yield
     elif hosts.mode is Mode.PLAN:
         _declare_push(site, tag).foresee(hosts.mode)
-        if not (is_there := _is_there_if_known(site, tag)):
+        if not (is_there := _is_pushed_if_known(site, tag)):
             _record_push(site, tag, Status.WOULD_CHANGE, uncertain=is_there is None)
         yield
-    elif _is_there(site, tag):
+    elif _is_pushed(site, tag):
         yield
     else:
-        push = ProposedChange(*_host_and_label(site, tag), "a test image, which stays")
+        push = ProposedChange(*_name_push(site, tag), "a test image, which stays")
         for request in hosts.approval.beyond_plan([push]):
             hosts.approval.require(request)
         try:
             yield
         except RunbookError:
-            if _is_there_if_known(site, tag):  # otherwise the record shows a change that began, without a result
+            if _is_pushed_if_known(site, tag):  # otherwise the record shows a change that began, without a result
                 _record_push(site, tag, Status.CHANGED)
             raise
         _record_push(site, tag, Status.CHANGED)
 
 
 def _declare_push(site: Site, tag: str) -> ActiveCheck:
-    """Return what `round_trip` writes, also if the registry has the image already."""
-    repository, version = _repository_and_version(tag)
+    """Return the declaration of the push that `round_trip` makes, even if the registry has the image already."""
+    repository, version = _split_tag(tag)
     return ActiveCheck("registry", repository, f"push and pull of {repository}:{version}")
 
 
 def _record_push(site: Site, tag: str, status: Status, *, uncertain: bool = False) -> None:
     summary = "a test image, if the registry lacks it once it answers" if uncertain else "a test image, which stays"
-    StepResult(*_host_and_label(site, tag), status, summary, uncertain=uncertain).record()
+    StepResult(*_name_push(site, tag), status, summary, uncertain=uncertain).record()
 
 
-def _host_and_label(site: Site, tag: str) -> tuple[str, str]:
+def _name_push(site: Site, tag: str) -> tuple[str, str]:
     return site.having("registry")[0].name, f"push {name_in_registry(site.registry_address or '', tag)}"
 
 
-def _is_there(site: Site, tag: str) -> bool:
+def _is_pushed(site: Site, tag: str) -> bool:
     """Return whether the registry has the name under which the image `tag` is pushed. Raises ServiceError."""
     with Registry.of(site) as registry:
-        return registry.find_digest(*_repository_and_version(tag)) is not None
+        return registry.find_digest(*_split_tag(tag)) is not None
 
 
-def _is_there_if_known(site: Site, tag: str) -> bool | None:
+def _is_pushed_if_known(site: Site, tag: str) -> bool | None:
     try:
-        return _is_there(site, tag)
+        return _is_pushed(site, tag)
     except ServiceError:
         return None
 
 
-def _repository_and_version(tag: str) -> tuple[str, str]:
+def _split_tag(tag: str) -> tuple[str, str]:
     repository, _, version = name_in_registry("", tag).removeprefix("/").rpartition(":")
     return repository, version
 
@@ -385,15 +387,15 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     """
     site = hosts.site
     here = hosts.having("registry")
-    repository, version = _repository_and_version(tag)
+    repository, version = _split_tag(tag)
     if conflict := name_conflict(here, tag, name, repository, version):
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
-    host, label = _host_and_label(site, tag)
+    host, label = _name_push(site, tag)
     begin_change(host, label)
     test = _declare_push(site, tag)
     test.begin()
     ((host, output),) = here.run_recorded(label, round_trip_script(site, tag, name), DEADLINE).items()
-    commands = {command.name: command for command in _commands(output)}
+    commands = {command.name: command for command in _parse_commands(output)}
     for command in commands.values():
         result = command.digest or command.last_line or f"{tag} is also {name}"
         rows.append((command.name, host, f"{'✗' if command.status else '✓'} {result}"))
@@ -402,7 +404,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
             final = find_known(command.output) not in TRANSIENT_ERRORS
             raise _RoundTripFailed(f"{command.name} on {host}: {text}", hint, final=final)
     if "pull" not in commands:
-        raise _RoundTripFailed(f"{host}: {_no_output(output)}", final=False)
+        raise _RoundTripFailed(f"{host}: {_explain_missing_output(output)}", final=False)
     test.confirm()
     digest, pulled = commands["push"].digest, commands["pull"].digest
     if not digest or digest != pulled:
@@ -413,14 +415,14 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
         text = f"pushed {digest}, the registry has {manifest.digest}"
         raise _RoundTripFailed(text, "another client has pushed meanwhile: run it again")
     disk = on_disk(hosts, manifest, version)
-    rows.append(_disk_row(hosts, disk))
+    rows.append(_format_disk_row(hosts, disk))
     if disk.evaluated and not disk.holds:  # the pulls prove a storage that is not a directory
         raise _RoundTripFailed(disk.text, disk.hint)
     others = [other.name for other in trust.clients(hosts).managed() if other.name != host]
     if not others:
         rows.append(("pull elsewhere", "", "– no other Docker host"))
         return digest
-    pull = _pull(hosts.only(others[0]), image_reference(f"{site.registry_address}/{repository}", digest), digest)
+    pull = _check_pull(hosts.only(others[0]), image_reference(f"{site.registry_address}/{repository}", digest), digest)
     rows.append(("pull elsewhere", others[0], f"{'✓' if pull.holds else '✗'} {pull.text}"))
     if not pull.holds:
         raise _RoundTripFailed(f"pull on {others[0]}: {pull.text}", pull.hint)
@@ -475,7 +477,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     if not members:
         return CheckOutcome(False, "no host has the role docker", final=True)
     host = members[0].name
-    pull = _pull(hosts.only(host), image_reference(name, manifest.digest), manifest.digest)
+    pull = _check_pull(hosts.only(host), image_reference(name, manifest.digest), manifest.digest)
     if not pull.holds:
         return CheckOutcome(False, f"{host} cannot pull {name}:{tag}: {pull.text}", hint=pull.hint)
     blobs = "the registry has all its blobs" if disk.holds else disk.text
@@ -527,13 +529,13 @@ class DockerCommand:
         return mask(self.output.strip()).rpartition("\n")[2]
 
 
-def _pull(host: Hosts, name: str, digest: str) -> CheckOutcome:
+def _check_pull(host: Hosts, name: str, digest: str) -> CheckOutcome:
     """Pull the image `name` on one host, and check that it has this digest."""
     (output,) = host.run_recorded(f"pull {name}", pull_script(host.site, name), DEADLINE).values()
-    commands = _commands(output)
+    commands = _parse_commands(output)
     if commands and commands[0].status == 0 and commands[0].digest == digest:
         return CheckOutcome(True, digest)
-    text, hint = explain(commands[0].output if commands else _no_output(output))
+    text, hint = explain(commands[0].output if commands else _explain_missing_output(output))
     return CheckOutcome(False, text, hint=hint)
 
 
@@ -546,15 +548,15 @@ def round_trip_script(site: Site, tag: str, name: str) -> str:
         ("remove", f"docker rmi {word}"),
         ("pull", f"docker pull {word}"),
     ]
-    return _preserving_tag(name, _docker_commands(site, commands))
+    return _wrap_to_preserve_tag(name, _build_client_script(site, commands))
 
 
 def pull_script(site: Site, name: str) -> str:
     """Return the sh text that pulls an image, and removes it again unless the host already had it."""
-    return _preserving_tag(name, _docker_commands(site, [("pull", f"docker pull {quote(name)}")]))
+    return _wrap_to_preserve_tag(name, _build_client_script(site, [("pull", f"docker pull {quote(name)}")]))
 
 
-def _preserving_tag(name: str, script: str) -> str:
+def _wrap_to_preserve_tag(name: str, script: str) -> str:
     """Extend a script so that the host has the tag `name` afterwards if and only if it had it before."""
     word = quote(name)
     return (
@@ -566,7 +568,7 @@ def _preserving_tag(name: str, script: str) -> str:
     )
 
 
-def _docker_commands(site: Site, commands: Sequence[tuple[str, str]]) -> str:
+def _build_client_script(site: Site, commands: Sequence[tuple[str, str]]) -> str:
     """Return a script that runs commands of Docker's client until one fails.
 
     `commands` are pairs of a name for the result and the command. The client is logged in if the registry has a user.
@@ -605,7 +607,7 @@ try() {{
 }}"""
 
 
-def _commands(output: Output) -> list[DockerCommand]:
+def _parse_commands(output: Output) -> list[DockerCommand]:
     commands = []
     for line in values(output.stdout, "command"):
         name, status, content = line.split(" ", 2)
@@ -613,6 +615,6 @@ def _commands(output: Output) -> list[DockerCommand]:
     return commands
 
 
-def _no_output(output: Output) -> str:
+def _explain_missing_output(output: Output) -> str:
     """Return why a host printed no result."""
     return output.failure("the script printed nothing")

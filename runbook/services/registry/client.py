@@ -77,7 +77,7 @@ Result = TypeVar("Result")
 
 
 class ImageSource(Protocol):
-    """What `Registry.copy` reads from: another registry, or a backup."""
+    """The source of `Registry.copy`: another registry, or a backup."""
 
     def manifest(self, repository: str, reference: str) -> Manifest:
         """Return the manifest of a digest."""
@@ -179,8 +179,8 @@ class Registry(HttpClient):
             first = self._request("GET", "/v2/_catalog", params={"n": size, **start})
         except RequestMalformed:  # `size` is larger than the registry's catalog.maxentries
             first = self._request("GET", "/v2/_catalog", params=start)
-        for answer in self._pages(first):
-            yield _names(answer, "repositories")
+        for answer in self._follow_pages(first):
+            yield _parse_names(answer, "repositories")
 
     def repositories(self, size: int = PAGE) -> Iterator[str]:
         """Yield the name of each repository in the catalog once. `inventory.py` finds those that it omits."""
@@ -219,7 +219,7 @@ class Registry(HttpClient):
             if missing_ok:
                 return []
             raise
-        return sorted(tag for answer in self._pages(first) for tag in _names(answer, "tags"))
+        return sorted(tag for answer in self._follow_pages(first) for tag in _parse_names(answer, "tags"))
 
     def digest(self, repository: str, reference: str) -> str:
         """Return the digest that a tag refers to. Raises ManifestUnknown."""
@@ -312,7 +312,7 @@ class Registry(HttpClient):
         """
         path = _blob_path(repository, digest)
         with ExitStack() as stack:
-            pieces = self._authorized(
+            pieces = self._send_with_login(
                 "GET", path, lambda: stack.enter_context(self.endpoint.download(path, elsewhere=True))
             )
             yield _verify_blob(pieces, digest, f"{self.endpoint.url}{path}")
@@ -366,8 +366,8 @@ class Registry(HttpClient):
                 "pull the image and push it again with Docker 1.10 or later",
             )
         if target != repository:
-            self._mount(manifest, target)
-        return self._put(manifest, target, tag)
+            self._mount_content(manifest, target)
+        return self._put_manifest(manifest, target, tag)
 
     def copy(self, source: ImageSource, manifest: Manifest, reference: str, copied: dict[str, str]) -> None:
         """Copy a manifest and everything it references from another registry into the repository of the same name.
@@ -384,9 +384,10 @@ class Registry(HttpClient):
             if not blob.urls and copied.get(blob.digest) != repository:
                 self._copy_blob(source, repository, blob.digest, copied.get(blob.digest))
                 copied[blob.digest] = repository
-        self._put(manifest, repository, reference)
+        self._put_manifest(manifest, repository, reference)
 
     def _copy_blob(self, source: ImageSource, repository: str, digest: str, present_in: str | None) -> None:
+        """Mount a blob in `repository` from the repository `present_in`, or else upload it from `source`."""
         mount = {"mount": digest, "from": present_in} if present_in else None
         started = self._request("POST", f"/v2/{repository}/blobs/uploads/", params=mount, expect={201, 202})
         if started.status == 202:
@@ -396,12 +397,12 @@ class Registry(HttpClient):
                 data = reported(pieces, f"copy {repository}@{digest[:19]}")
                 self._request("PUT", path, params={"digest": digest}, data=data, headers=headers, expect={201})
 
-    def _mount(self, manifest: Manifest, target: str) -> None:
+    def _mount_content(self, manifest: Manifest, target: str) -> None:
         """Make all content that a manifest refers to available in another repository."""
         for listed in manifest.manifests:
             member = self.cached_manifest(manifest.repository, listed.digest)
-            self._mount(member, target)
-            self._put(member, target, member.digest)
+            self._mount_content(member, target)
+            self._put_manifest(member, target, member.digest)
         for blob in {blob.digest: blob for blob in manifest.blobs if not blob.urls}.values():
             query = urlencode({"mount": blob.digest, "from": manifest.repository})
             answer = self._request("POST", f"/v2/{target}/blobs/uploads/?{query}", expect={201, 202})
@@ -427,7 +428,8 @@ class Registry(HttpClient):
             return f"; the started upload remains until the registry purges it ({error.message})"
         return ""
 
-    def _put(self, manifest: Manifest, target: str, reference: str) -> str:
+    def _put_manifest(self, manifest: Manifest, target: str, reference: str) -> str:
+        """Upload a manifest to the repository `target` as `reference`. Return its digest. Raises DigestMismatch."""
         path = _manifest_path(target, reference)
         answer = self._request("PUT", path, data=manifest.raw, headers={"Content-Type": manifest.media_type})
         stored = answer.headers.get("docker-content-digest", manifest.digest)
@@ -442,9 +444,11 @@ class Registry(HttpClient):
     # requests
 
     def _request(self, method: str, path: str, *, expect: Container[int] = SUCCESS, **content: Any) -> Answer:
-        return self._authorized(method, path, lambda: self.endpoint.request(method, path, expect=expect, **content))
+        return self._send_with_login(
+            method, path, lambda: self.endpoint.request(method, path, expect=expect, **content)
+        )
 
-    def _authorized(self, method: str, path: str, send: Callable[[], Result]) -> Result:
+    def _send_with_login(self, method: str, path: str, send: Callable[[], Result]) -> Result:
         """Send a request, and repeat it with credentials if the registry asks for them.
 
         Raises the specific errors of `registry_error`.
@@ -455,14 +459,15 @@ class Registry(HttpClient):
         except ServiceError as error:
             refusal = error.answer
             if not isinstance(refusal, Answer) or refusal.status != 401:
-                self._raise_named(error, method, path)
+                self._raise_specific_error(error, method, path)
         self._auth.authenticate(refusal, method, since)
         try:
             return send()
         except ServiceError as error:
-            self._raise_named(error, method, path)
+            self._raise_specific_error(error, method, path)
 
-    def _raise_named(self, error: ServiceError, method: str, path: str) -> NoReturn:
+    def _raise_specific_error(self, error: ServiceError, method: str, path: str) -> NoReturn:
+        """Raise the specific exception for a failed request, or `error` itself if there is none."""
         if self._is_version_1(error):
             raise RegistryTooOld(
                 f"{self.endpoint.url} supports only version 1 of the API (/v1/_ping answers, /v2/ does not)",
@@ -484,7 +489,7 @@ class Registry(HttpClient):
         ping = self.endpoint.get("/v1/_ping", expect=range(100, 600))
         return ping.status == 200 and ping.json_or_none() is not None
 
-    def _pages(self, answer: Answer) -> Iterator[Answer]:
+    def _follow_pages(self, answer: Answer) -> Iterator[Answer]:
         """Yield an answer and all following pages, according to the Link header of each page."""
         visited: set[str] = set()
         while True:
@@ -524,6 +529,7 @@ class Registry(HttpClient):
         return f"{path}?{target.query}" if target.query else path
 
     def _read_config(self, repository: str, manifest: Manifest) -> ImageConfig:
+        """Fetch and parse the configuration of an image. Raises UnexpectedAnswer if it is invalid or too large."""
         try:
             if manifest.config is None:
                 return ImageConfig.of_schema1(manifest)
@@ -554,14 +560,14 @@ class _Cache(Generic[Result]):
     def put(self, digest: str, content: Result) -> Result:
         """Store content that was fetched without `get`, and return it."""
         with self._lock:
-            self._add(digest).set_result(content)
+            self._add_entry(digest).set_result(content)
         return content
 
     def get(self, digest: str, fetch: Callable[[], Result]) -> Result:
         """Return the content of a digest. Call `fetch` if it is not stored."""
         with self._lock:
             stored = self._contents.get(digest)
-            future = stored or self._add(digest)
+            future = stored or self._add_entry(digest)
         if stored is None:
             try:
                 future.set_result(fetch())
@@ -572,7 +578,7 @@ class _Cache(Generic[Result]):
                 raise
         return future.result()
 
-    def _add(self, digest: str) -> Future[Result]:
+    def _add_entry(self, digest: str) -> Future[Result]:
         if len(self._contents) >= _CACHE_SIZE:
             del self._contents[next(iter(self._contents))]
         future = self._contents[digest] = Future()
@@ -587,7 +593,7 @@ def _blob_path(repository: str, digest: str) -> str:
     return f"/v2/{repository_name(repository)}/blobs/{digest_name(digest)}"
 
 
-def _names(answer: Answer, key: str) -> list[str]:
+def _parse_names(answer: Answer, key: str) -> list[str]:
     """Return the list of names under `key` in an answer; an empty list if it is null or missing."""
     content = answer.json()
     names = (content.get(key) or []) if isinstance(content, dict) else None
@@ -614,6 +620,7 @@ def _verify_manifest(answer: Answer, manifest: Manifest, expected: list[str]) ->
 
 
 def _verify_blob(pieces: Iterator[bytes], digest: str, url: str) -> Iterator[bytes]:
+    """Yield the pieces of a blob. After the last one, raise DigestMismatch if they do not have this digest."""
     algorithm, _, expected = digest.partition(":")
     actual = hashlib.new(algorithm)
     for piece in pieces:

@@ -1,4 +1,4 @@
-"""What Docker reports about the container of a service.
+"""Read the state and the log of a service's container from Docker.
 
 Used for the registry and for the registry web UI. Source: 'Inspect a container' of Docker's Engine API.
 """
@@ -61,11 +61,11 @@ class ContainerReport:
         except RunbookError as error:
             return cls(host, name, error.message, hint=error.hint or "make sure that the host can be reached")
         if container is None:
-            return cls(host, name, f"there is no container {name}")._with_holders(reading)
-        report = cls(host, name, "", container.inspected, _log(reading, log))
-        return report if report.running else report._with_holders(reading)
+            return cls(host, name, f"there is no container {name}")._with_port_holders(reading)
+        report = cls(host, name, "", container.inspected, _read_log(reading, log))
+        return report if report.running else report._with_port_holders(reading)
 
-    def _with_holders(self, reading: HostFacts) -> ContainerReport:
+    def _with_port_holders(self, reading: HostFacts) -> ContainerReport:
         report = self
         try:
             report = replace(report, others=tuple(other for other in published(reading) if other.name != self.name))
@@ -116,7 +116,7 @@ class ContainerReport:
         return tuple(dict.fromkeys(int(binding["HostPort"]) for binding in current if binding.get("HostPort")))
 
 
-def _log(reading: HostFacts, fact: ContainerLog) -> tuple[str, ...]:
+def _read_log(reading: HostFacts, fact: ContainerLog) -> tuple[str, ...]:
     """Return the masked lines of a log, or one line with the reason why they are unknown."""
     answer = reading[fact]
     if isinstance(answer, Unknown):

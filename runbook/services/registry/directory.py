@@ -1,6 +1,6 @@
 """The directory in which a registry stores its content, read and repaired on its host.
 
-The API is no witness for it. With `blobdescriptor: inmemory`, as in the official image, a registry reports blobs whose
+The API can mislead. With `blobdescriptor: inmemory`, as in the official image, a registry reports blobs whose
 files or links are gone. It checks no content that it serves, and an upload never replaces the file of a blob.
 
 Source: `registry/storage/paths.go`, `blobstore.go`, `blobwriter.go` and `cache/memory` of distribution 2.3.0 and 2.8.2.
@@ -75,7 +75,7 @@ class BlobFile(NamedTuple):
 
 @dataclass(frozen=True)
 class StoredFiles:
-    """What the directory contains.
+    """The repositories, tags, links and blobs in a registry's directory.
 
     tags: pairs of repository and tag.
     links: the digest in each intact link file, by its directory below `repositories`.
@@ -139,7 +139,7 @@ class StorageDirectory:
             served = set()
         try:
             self._known = None  # the container may have been replaced
-            files = StoredFiles.parse(self._output(self.list_script(), "list the registry's files"))
+            files = StoredFiles.parse(self._run_script(self.list_script(), "list the registry's files"))
         except (HostUnreachable, BecomeFailed, StepFailed) as error:
             return StoredFiles(unavailable=error.message)
         if served - files.repositories and not files.errors:
@@ -154,9 +154,9 @@ class StorageDirectory:
         for start in range(0, len(unknown), _BATCH):
             emit_progress(step, host=self.host, done=start, total=len(unknown))
             batch = unknown[start : start + _BATCH]
-            lines = self._output(self.hash_script(digest for digest, _ in batch), step).splitlines()
+            lines = self._run_script(self.hash_script(digest for digest, _ in batch), step).splitlines()
             for digest, file in batch:
-                self._intact[digest, file] = f"{digest.partition(':')[2]}  {_path(digest)}" in lines
+                self._intact[digest, file] = f"{digest.partition(':')[2]}  {_blob_path(digest)}" in lines
         return {digest for digest, file in present if not self._intact[digest, file]}
 
     def write(self, digest: str, chunks: Iterable[bytes]) -> None:
@@ -183,11 +183,11 @@ class StorageDirectory:
 
     def hash_script(self, digests: Iterable[str]) -> str:
         """Return the sh text that prints the SHA-256 of each of these blobs that can be read."""
-        return _HASH.format(root=self._root, paths=" ".join(map(_path, digests)))
+        return _HASH.format(root=self._root, paths=" ".join(map(_blob_path, digests)))
 
     def write_script(self, digest: str) -> str:
-        """Return the sh text that makes its input the file of a blob."""
-        return _WRITE.format(root=self._root, path=_path(digest))
+        """Return the sh text that writes its standard input to the file of a blob."""
+        return _WRITE.format(root=self._root, path=_blob_path(digest))
 
     def restart_script(self) -> str:
         """Return the sh text that restarts the container."""
@@ -207,10 +207,10 @@ class StorageDirectory:
     def _session(self) -> SshSession:
         return self._hosts.session(self.host)
 
-    def _output(self, script: str, label: str) -> str:
+    def _run_script(self, script: str, label: str) -> str:
         return b"".join(read_stream(self._session, script, label, silence=DEADLINE)).decode(errors="replace")
 
 
-def _path(digest: str) -> str:
+def _blob_path(digest: str) -> str:
     algorithm, _, value = digest_name(digest).partition(":")
     return f"blobs/{algorithm}/{value[:2]}/{value}/data"

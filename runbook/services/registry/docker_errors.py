@@ -1,4 +1,4 @@
-"""The errors that Docker prints when a push or a pull fails, in chapter 7 or for a task (document 7.5)."""
+"""The errors that Docker prints when a push or a pull fails, in chapter 7 or for a task (2016 guide, 7.5)."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ _NO_LOGIN = r"no basic auth credentials|[Uu]nauthorized|authentication required"
 _NOT_FOUND = r"not found|manifest unknown"
 
 
-def _known(name: str, pattern: str, cause: str, hint: str) -> KnownCause:
+def _define_cause(name: str, pattern: str, cause: str, hint: str) -> KnownCause:
     return KnownCause(f"pull.{name}", cause, hint=hint, source=SOURCE, pattern=re.compile(pattern))
 
 
 KNOWN: tuple[KnownCause, ...] = (
-    _known(
+    _define_cause(
         "proxy",  # Go reports a refused CONNECT by the text of its status alone
         r"proxyconnect |error connecting to proxy|Proxy Authentication Required|HTTP 407 response"
         r"|HTTP 403 response body: invalid character"
@@ -27,114 +27,114 @@ KNOWN: tuple[KnownCause, ...] = (
         "a proxy gets Docker's requests for the registry, and does not pass them on",
         proxy.HINT,
     ),
-    _known(
+    _define_cause(
         "proxy-or-storage",
         r"HTTP status: 50[234] ",
         "a proxy does not reach the registry, or the registry's own check of its storage fails",
         f"if `docker info` shows a proxy, {proxy.HINT}; otherwise read the registry's log",
     ),
-    _known(
+    _define_cause(
         "not-insecure",
         r"tls: oversized record received|server gave HTTP response to HTTPS client"
         r"|first record does not look like a TLS handshake",
         "Docker on this host does not treat the registry as insecure, and uses TLS (section 7.5.1)",
         _TRUST,
     ),
-    _known(
+    _define_cause(
         "ca-missing",
         r"x509: certificate signed by unknown authority",
         "Docker on this host does not have the CA of the registry's certificate",
         _TRUST,
     ),
-    _known(
+    _define_cause(
         "wrong-certificate",
         r"x509: certificate is valid for|cannot validate certificate for .* doesn't contain any IP SANs"
         r"|certificate relies on legacy Common Name|certificate is not valid for any names",
         "the registry's certificate does not contain the address that Docker hosts use",
         "get a certificate with that address as a subject alternative name, then run section 7.3",
     ),
-    _known(
+    _define_cause(
         "certificate-expired",
         r"x509: certificate has expired or is not yet valid",
         "the registry's certificate has expired or is not yet valid, according to the host's clock",
         "check the clock of the host; otherwise get a new certificate and run section 7.3",
     ),
-    _known(
+    _define_cause(
         "credentials",
         _NO_LOGIN,
         "the registry requires a user and a password, and got none or wrong ones",
         "correct registry.user and registry.password, then run section 7.3; for manual use, run docker login",
     ),
-    _known(
+    _define_cause(
         "access-denied",
         r"denied: requested access to the resource is denied",
         "the image name has no registry prefix, so Docker asked Docker Hub; or the user has no access",
         "tag the image as HOST:PORT/NAME:TAG",
     ),
-    _known(
+    _define_cause(
         "connection-refused",
         r"connection refused",
         "no process listens at the registry's address",
         "run section 7.3; read the registry's log",
     ),
-    _known(
+    _define_cause(
         "unreachable",
         r"no route to host|i/o timeout|request canceled while waiting for connection|Client\.Timeout exceeded"
         r"|TLS handshake timeout|network is unreachable",
         "the host cannot reach the registry",
         "check the route and the firewall: the registry's port must be open to every Docker host",
     ),
-    _known(
+    _define_cause(
         "unknown-name",
         r"no such host",
         "the host cannot resolve the registry's name",
         "use its IPv4 address in the parameters, or add the name to the DNS",
     ),
-    _known(
+    _define_cause(
         "another-service",
         r"HTTP 404 response body: invalid character",
         "a service other than a registry answers at the registry's address",
         "check registry.port, and whether `docker info` shows a proxy",
     ),
-    _known(
+    _define_cause(
         "unsupported-format",
         r"missing signature key|unsupported manifest (?:media type|schema)|Unsupported Schema|manifest invalid",
         "this version of Docker and the registry have no format of manifests in common for the image",
         "push the image again with Docker 1.10 or later, in Docker's format (schema 2) rather than OCI",
     ),
-    _known(
+    _define_cause(
         "damaged-layer",
         r"filesystem layer verification failed|image config verification failed",
         "a blob in the registry does not match its digest",
         "remove the directory of that blob below blobs/ of registry.data_dir, restart the registry's container, and "
         "push the image again",
     ),
-    _known(
+    _define_cause(
         "version-1",
         r"/v1/_ping|/v1/repositories|Docker-Distribution-Api-Version",
         "the registry supports only version 1 of the API, or the address is that of another service",
         "run registry:2.3.0 or later by its explicit tag: registry:latest was version 1 until July 2016",
     ),
-    _known(
+    _define_cause(
         "not-supported",
         r"405 Method Not Allowed|HTTP 405 response|unsupported: The operation is unsupported",
         "the registry is read-only, or runs without REGISTRY_STORAGE_DELETE_ENABLED (section 7.5.2)",
         "run section 7.3: it recreates the container writable and with deletion enabled",
     ),
-    _known(
+    _define_cause(
         "disk-full",
         r"no space left on device",
         "a disk is full",
         "run `df` on this host and on the registry's; delete tags, then collect garbage",
     ),
-    _known(
+    _define_cause(
         "storage",
         r"blob upload unknown|blob unknown to registry|500 Internal Server Error",
         "the registry lost an upload, or cannot write to its directory",
         "read its log, and check disk and owner of its directory. With SELinux run section 7.3, which labels it for "
         "containers; restart the registry if garbage was collected since its start",
     ),
-    _known(
+    _define_cause(
         "no-image",
         r"No such image|does not exist locally|tag does not exist",
         "the host does not have the image",

@@ -66,13 +66,13 @@ def registry_error(error: ServiceError, url: str, method: str, path: str, user: 
     """
     request, answer = f"{url}: {method} {path}", error.answer
     if not isinstance(answer, Answer):
-        return _handshake_error(error, request)
+        return _classify_handshake_error(error, request)
     if answer.status == 400 and b"HTTP request to an HTTPS server" in answer.body:
-        return _requires_tls(request, answer)
-    code, reasons = _error_code(answer)
+        return _build_tls_required_error(request, answer)
+    code, reasons = _parse_errors(answer)
     message = f"{request}: {reasons or f'{answer.status} {answer.excerpt()}'}"
     if answer.status == 405 and method not in ("GET", "HEAD"):
-        return _not_allowed(method, code, message, answer)
+        return _classify_status_405(method, code, message, answer)
     if method == "HEAD" and answer.status == 404:  # without a body
         code, message = "BLOB_UNKNOWN" if "/blobs/" in path else "MANIFEST_UNKNOWN", f"{request}: does not exist"
     elif answer.status == 401 and "insufficient_scope" in answer.headers.get("www-authenticate", ""):
@@ -89,7 +89,8 @@ def registry_error(error: ServiceError, url: str, method: str, path: str, user: 
     return kind(message, hint, answer=answer)
 
 
-def _not_allowed(method: str, code: str, message: str, answer: Answer) -> ServiceError:
+def _classify_status_405(method: str, code: str, message: str, answer: Answer) -> ServiceError:
+    """Return the exception for a write that got status 405: deletion is disabled, or the registry is read-only."""
     if method == "DELETE" and code == "UNSUPPORTED":
         return DeleteDisabled(
             message,
@@ -105,7 +106,7 @@ def _not_allowed(method: str, code: str, message: str, answer: Answer) -> Servic
     )
 
 
-def _handshake_error(error: ServiceError, request: str) -> ServiceError:
+def _classify_handshake_error(error: ServiceError, request: str) -> ServiceError:
     """Return the specific exception for a request that got no HTTP answer, or `error` itself if there is none."""
     cause: BaseException | None = error
     while cause is not None:
@@ -122,12 +123,12 @@ def _handshake_error(error: ServiceError, request: str) -> ServiceError:
             )
         # Go before 1.12, as in registry 2.3, answers plain HTTP with a TLS alert.
         if isinstance(cause, http.client.BadStatusLine) and str(cause).startswith("\x15\x03"):
-            return _requires_tls(request, None)
+            return _build_tls_required_error(request, None)
         cause = cause_of(cause)
     return error
 
 
-def _requires_tls(request: str, answer: Answer | None) -> TlsMismatch:
+def _build_tls_required_error(request: str, answer: Answer | None) -> TlsMismatch:
     return TlsMismatch(
         f"{request}: the registry requires TLS, the request was plain HTTP",
         "set `security: tls` with registry.tls, and run section 7.2: it copies the CA to every Docker host",
@@ -135,16 +136,16 @@ def _requires_tls(request: str, answer: Answer | None) -> TlsMismatch:
     )
 
 
-def _error_code(answer: Answer) -> tuple[str, str]:
+def _parse_errors(answer: Answer) -> tuple[str, str]:
     """Return the first error code of an answer, and all of its errors in one line; empty if there are none."""
     try:
         errors = [error for error in json.loads(answer.body)["errors"] if isinstance(error, dict)]
     except (ValueError, KeyError, TypeError):
         return "", ""
-    return str(errors[0].get("code", "")) if errors else "", "; ".join(map(_format, errors))
+    return str(errors[0].get("code", "")) if errors else "", "; ".join(map(_format_error, errors))
 
 
-def _format(error: Mapping[str, Any]) -> str:
+def _format_error(error: Mapping[str, Any]) -> str:
     detail = error.get("detail")
     text = f"{error.get('code', '?')}: {error.get('message', '')}"
     return f"{text} ({json.dumps(detail, ensure_ascii=False)})" if detail else text

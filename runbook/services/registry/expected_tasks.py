@@ -38,7 +38,7 @@ class ExpectedTasks:
         if not {"mesos_slave", "docker"} <= set(host.roles):
             return None
         data = {}
-        for app in map(MarathonApp.of, _earlier_apps(site)):
+        for app in map(MarathonApp.of, _list_earlier_apps(site)):
             # An app that is tied to an unknown name may run anywhere.
             if app.instances and site.names.get(app.tied_to, host.name) == host.name:
                 data[app.id] = app.data
@@ -60,12 +60,14 @@ class ExpectedTasks:
         return "; ".join(parts)
 
     def others(self, workload: Workload) -> Workload:
-        """Return the part of a workload that is no task of these apps."""
-        others = tuple(container for container in workload.containers if not self._includes(container, workload))
+        """Return `workload` without the tasks of these apps."""
+        others = tuple(
+            container for container in workload.containers if not self._is_expected_task(container, workload)
+        )
         return replace(workload, containers=others, data={name: workload.data.get(name) for name in others})
 
-    def _includes(self, container: str, workload: Workload) -> bool:
-        """Return whether a container is a task of one of the apps, and keeps no other data than that declares."""
+    def _is_expected_task(self, container: str, workload: Workload) -> bool:
+        """Return whether a container is a task of one of these apps, and keeps only the data that its app declares."""
         app, data = workload.apps.get(container, ""), workload.data.get(container)
         if not container.startswith(TASK_PREFIX) or app not in self.data:
             return False
@@ -74,7 +76,7 @@ class ExpectedTasks:
 
 def due_apps(site: Site) -> frozenset[str]:
     """Return the ids of the Docker apps of earlier chapters that do not run as declared; all if Marathon is silent."""
-    declared = {app_id(app["id"]): app for app in _earlier_apps(site)}
+    declared = {app_id(app["id"]): app for app in _list_earlier_apps(site)}
     if not declared:
         return frozenset()
     if app_id(site.mysql.app) in declared and site.mysql.image in site.images:
@@ -91,7 +93,7 @@ def due_apps(site: Site) -> frozenset[str]:
     return frozenset(due)
 
 
-def _earlier_apps(site: Site) -> Iterator[App]:
+def _list_earlier_apps(site: Site) -> Iterator[App]:
     """Yield the Docker apps that the chapters before 7 deploy."""
     if not site.having("marathon") or not site.having("mesos_slave"):
         return

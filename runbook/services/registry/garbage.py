@@ -88,7 +88,7 @@ class GarbageBlob:
 
 @dataclass(frozen=True, repr=False)
 class Garbage:
-    """What a collection would remove: blobs, the largest first, and the digests of manifests without a tag.
+    """The result of a dry run: the removable blobs, the largest first, and the digests of untagged manifests.
 
     `used` is the number of blobs that remain, or None if it is unknown. If garbage cannot be collected, `refused` is
     the reason and `hint` what to do.
@@ -208,7 +208,7 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
             return Garbage(host)
         damaged = list(storage.damaged_files(host, output.stdout))
         causes = "".join(f"\n{finding.cause}: {finding.evidence}" for finding in damaged[:5])
-        hint = "\n".join(finding.way_out for finding in damaged[:5]) or _fallback(message)
+        hint = "\n".join(finding.way_out for finding in damaged[:5]) or _choose_fallback_hint(message)
         more = f"; section 7.5 lists all {len(damaged)} damaged files" if damaged[5:] else ""
         raise DryRunFailed(f"{host}: the dry run failed:\n{message}{causes}", hint + more)
     sizes = {digest: int(length) for digest, length in map(str.split, values(output.stdout, "size"))}
@@ -229,7 +229,7 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
     )
 
 
-def _fallback(message: str) -> str:
+def _choose_fallback_hint(message: str) -> str:
     """Return the hint for a failed dry run if no damaged file was found."""
     if "invalid checksum digest" in message:
         return "look for a `link` file without a valid digest in the repository that the dry run printed last"
@@ -239,7 +239,7 @@ def _fallback(message: str) -> str:
 def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> str:
     """Return the sh text of a dry run. `read_dry_run` parses its output.
 
-    `directory` has the images on the host. Without it, the sizes of blobs stay unknown.
+    `directory` is where the host keeps the images. Without it, the sizes of blobs stay unknown.
     """
     return BEATING + (_FEATURES + _DRY_RUN).format(
         patience=int(DEADLINE),
@@ -386,6 +386,7 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         )
 
     def apply(self, client: Hosts, change: Change) -> _ContentBefore:
+        """Collect the approved garbage while the registry is read-only. Return the content that `verify` expects."""
         site, registry_host, approved = client.site, client.having("registry"), frozenset(change.actions)
         with read_only(registry_host):
             with Registry.of(site) as registry:
@@ -401,7 +402,7 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         if applied is None:
             return
         served, stored = applied
-        check("no image has lost a file", lambda: _files_kept(client, stored), mode=client.mode, deadline=30)
+        check("no image has lost a file", lambda: _check_files_kept(client, stored), mode=client.mode, deadline=30)
         check("images are served as before", lambda: nothing_lost(client.site, served), mode=client.mode, deadline=30)
         check("an image can be pulled", lambda: checks.pullable(client), mode=client.mode, deadline=30)
 
@@ -425,7 +426,7 @@ def nothing_lost(site: Site, required: Required) -> CheckOutcome:
     return CheckOutcome(True, f"{plural(len(required), 'manifest or blob', 'manifests and blobs')} found")
 
 
-def _files_kept(hosts: Hosts, digests: frozenset[str]) -> CheckOutcome:
+def _check_files_kept(hosts: Hosts, digests: frozenset[str]) -> CheckOutcome:
     """Check that the registry's directory still has the file of each digest."""
     with Registry.of(hosts.site) as registry:
         files = StorageDirectory(hosts).read(registry)

@@ -22,14 +22,14 @@ from runbook.services.registry.names import ImageName, is_repository
 
 @dataclass(frozen=True)
 class RegistryInventory:
-    """The images that exist, whole or not. `unlisted`: the reason for each place that may hide further ones."""
+    """All images of a registry, even damaged ones. `unlisted`: why a place could not be listed, by place."""
 
     images: frozenset[ImageName]
     unlisted: Mapping[str, str]
 
     @classmethod
     def read(cls, registry: Registry, files: StoredFiles, expected: Collection[ImageName]) -> RegistryInventory:
-        """Ask for the repositories of the catalog, of the files, and of `expected`. Raises ServiceError."""
+        """List the images in the repositories of the catalog, the files and `expected`. Raises ServiceError."""
         unlisted = {"directory repositories": first(files.errors, 3)} if files.errors else {}
         repositories = {*files.repositories, *(name.repository for name in expected)}
         try:
@@ -39,7 +39,8 @@ class RegistryInventory:
             if not files.repositories:
                 unlisted["catalog"] = reason
 
-        def tags(repository: str) -> list[ImageName]:
+        def list_images(repository: str) -> list[ImageName]:
+            """Return the tagged images of a repository. If that fails, store the reason in `unlisted`."""
             try:
                 return [ImageName(repository, tag) for tag in registry.tags(repository, missing_ok=True)]
             except NameInvalid:  # no client can have pushed to it
@@ -48,11 +49,11 @@ class RegistryInventory:
                 unlisted[f"repository {repository}"] = own_failure(registry, error)
                 return []
 
-        images = {name for names in registry.map(tags, sorted(repositories | catalog)) for name in names}
+        images = {name for names in registry.map(list_images, sorted(repositories | catalog)) for name in names}
         if files.unavailable and (hidden := {name.repository for name in images} - catalog):
             unlisted.setdefault("catalog", f"it omits {first(sorted(hidden), 3)}, and perhaps other repositories")
         images |= {ImageName(repository, tag) for repository, tag in files.tags if is_repository(repository)}
-        images |= {name for name in expected if name.is_pinned and _exists(registry, files, name)}
+        images |= {name for name in expected if name.is_pinned and _has_manifest(registry, files, name)}
         return cls(frozenset(images), unlisted)
 
     def require_complete(self, registry: Registry, host: str) -> None:
@@ -64,14 +65,14 @@ class RegistryInventory:
 
 
 def own_failure(registry: Registry, error: ServiceError) -> str:
-    """Return the message of an error that concerns one item. Raises ServiceError if it concerns the whole registry."""
+    """Return the masked message of an error about one item. Raises ServiceError if the whole registry fails."""
     if isinstance(error, (*NOT_ANSWERING, RegistryReadOnly)):
         raise error
     registry.ping()
     return mask(error.message)
 
 
-def _exists(registry: Registry, files: StoredFiles, name: ImageName) -> bool:
+def _has_manifest(registry: Registry, files: StoredFiles, name: ImageName) -> bool:
     try:
         return files.links_manifest(*name) or registry.find_digest(*name) is not None
     except RequestMalformed:

@@ -99,10 +99,10 @@ class RegistrySettings:
     def read(cls, inspected: Mapping[str, Any], text: str) -> RegistrySettings:
         """Combine a container, as `docker inspect` shows it, with the text of its configuration file."""
         name, file = inspected["Name"].removeprefix("/"), config_path(inspected)
-        configured, effective = _mapping(text), _mapping(text)
+        configured, effective = _parse_mapping(text), _parse_mapping(text)
         for variable, value in sorted(variables(inspected["Config"]).items()):
             if variable.startswith("REGISTRY_"):
-                _override(effective, variable.lower().split("_")[1:], _parsed(value))
+                _set_nested_value(effective, variable.lower().split("_")[1:], _parse_yaml(value))
         unknown = "" if configured else f"{file} in the container {name} cannot be read as YAML"
         return cls(unknown, name, file, effective, tuple(mounts(inspected)), configured)
 
@@ -162,19 +162,20 @@ class RegistrySettings:
         return self.directory
 
 
-def _parsed(text: str) -> Any:
+def _parse_yaml(text: str) -> Any:
     try:
         return yaml.load(text, yaml.BaseLoader)
     except yaml.YAMLError:  # its message quotes the text, which may be a secret
         return text
 
 
-def _mapping(text: str) -> dict[str, Any]:
-    content = _parsed(text)
+def _parse_mapping(text: str) -> dict[str, Any]:
+    content = _parse_yaml(text)
     return content if isinstance(content, dict) else {}
 
 
-def _override(node: dict[str, Any], path: list[str], value: Any) -> None:
+def _set_nested_value(node: dict[str, Any], path: list[str], value: Any) -> None:
+    """Set the value at `path` in `node`, in place. Create the mappings on the way."""
     for key in path[:-1]:
         child = node.get(key)
         if not isinstance(child, dict):  # `storage: s3` is short for `storage: {s3: {}}`

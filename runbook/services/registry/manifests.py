@@ -168,10 +168,12 @@ class ImageConfig:
         with _malformed_as_value_error():
             content = json.loads(raw)
             history = tuple(
-                BuildStep(_time(step.get("created")), str(step.get("created_by", "")), bool(step.get("empty_layer")))
+                BuildStep(
+                    _parse_time(step.get("created")), str(step.get("created_by", "")), bool(step.get("empty_layer"))
+                )
                 for step in content.get("history") or ()
             )
-            return cls._of(content, history)
+            return cls._from_json(content, history)
 
     @classmethod
     def of_schema1(cls, manifest: Manifest) -> ImageConfig:
@@ -179,13 +181,16 @@ class ImageConfig:
         with _malformed_as_value_error():
             steps = [json.loads(step["v1Compatibility"]) for step in reversed(json.loads(manifest.raw)["history"])]
             commands = tuple(" ".join(map(str, (s.get("container_config") or {}).get("Cmd") or ())) for s in steps)
-            history = (BuildStep(_time(s.get("created")), text, False) for s, text in zip(steps, commands, strict=True))
-            return cls._of(steps[-1], tuple(history))
+            history = (
+                BuildStep(_parse_time(s.get("created")), text, False) for s, text in zip(steps, commands, strict=True)
+            )
+            return cls._from_json(steps[-1], tuple(history))
 
     @classmethod
-    def _of(cls, content: _Json, history: tuple[BuildStep, ...]) -> ImageConfig:
+    def _from_json(cls, content: _Json, history: tuple[BuildStep, ...]) -> ImageConfig:
+        """Build the configuration from its parsed JSON and its build history."""
         commands = tuple(step.created_by for step in history if not step.empty)
-        created = _time(content.get("created"))
+        created = _parse_time(content.get("created"))
         config = content["config"] if isinstance(content.get("config"), dict) else {}
         kinds = {"WorkingDir": str, "User": str, "ExposedPorts": dict, "Volumes": dict}
         settings = {name: config[name] for name, kind in kinds.items() if isinstance(config.get(name), kind)}
@@ -195,7 +200,7 @@ class ImageConfig:
 
 
 def manifest_tree(manifest: Manifest, read: Callable[[str, str], Manifest]) -> list[Manifest]:
-    """Return a manifest, and after it all that it lists."""
+    """Return a manifest, followed by all manifests that it lists, at any depth. `read` fetches each of them."""
     members = (read(manifest.repository, listed.digest) for listed in manifest.manifests)
     return [manifest, *(item for member in members for item in manifest_tree(member, read))]
 
@@ -213,11 +218,11 @@ def manifest_digest(raw: bytes, media_type: str, algorithm: str = "sha256") -> s
 def _signed_content(raw: bytes) -> bytes:
     """Return the signed part of a schema 1 manifest: its first `formatLength` bytes and `formatTail`."""
     with _malformed_as_value_error():
-        header = json.loads(_decode(json.loads(raw)["signatures"][0]["protected"]))
-        return raw[: header["formatLength"]] + _decode(header["formatTail"])
+        header = json.loads(_decode_base64url(json.loads(raw)["signatures"][0]["protected"]))
+        return raw[: header["formatLength"]] + _decode_base64url(header["formatTail"])
 
 
-def _decode(text: str) -> bytes:
+def _decode_base64url(text: str) -> bytes:
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
 
 
@@ -243,7 +248,7 @@ def _schema1_layer(digest: str) -> Descriptor:
     return Descriptor(_SCHEMA1_LAYER, digest, None)
 
 
-def _time(text: object) -> datetime | None:
+def _parse_time(text: object) -> datetime | None:
     """Parse a time in a configuration; return None if it is missing, invalid, or Go's zero time (year 1)."""
     if not isinstance(text, str) or text.startswith("0001-"):
         return None

@@ -56,7 +56,7 @@ class NeededContent:
         inventory = RegistryInventory.read(registry, files, users)
         inventory.require_complete(registry, directory.host)
         images = read_images(registry, sorted(inventory.images))
-        return cls(tuple(_compared(image, files) for image in images), users, files, untagged)
+        return cls(tuple(_compare_with_files(image, files) for image in images), users, files, untagged)
 
     @property
     def stored(self) -> frozenset[str]:
@@ -73,11 +73,11 @@ class NeededContent:
             )
         if conflict := find_conflict(self.images, garbage, self.untagged):
             raise StepFailed(*conflict)
-        if linked := [str(name) for name in self._linked() if name.reference in garbage]:
+        if linked := [str(name) for name in self._list_linked_manifests() if name.reference in garbage]:
             raise StepFailed(f"a collection would remove {first(linked, 5)}, which no one has deleted", _MISSED)
 
-    def _linked(self) -> list[ImageName]:
-        """Return the manifests that the files keep, also in a repository that the registry does not serve."""
+    def _list_linked_manifests(self) -> list[ImageName]:
+        """Return the manifests that link files protect from a collection, even in repositories that are not served."""
         names = set()
         for path, digest in self.files.links.items():
             link = _MANIFEST_LINK.fullmatch(path)
@@ -86,8 +86,8 @@ class NeededContent:
         return sorted(names)
 
 
-def _compared(image: TaggedImage, files: StoredFiles) -> TaggedImage:
-    """Mark an image as unreadable if the registry denies a manifest that its files may still have."""
+def _compare_with_files(image: TaggedImage, files: StoredFiles) -> TaggedImage:
+    """Return `image`, marked as unreadable if its link is damaged, or if a manifest has a file but is not served."""
     if image.unreadable:
         return image
     digest = image.tag if image.name.is_pinned else files.tagged(image.repository, image.tag)

@@ -19,14 +19,14 @@ def bypasses(no_proxy: str, address: str, *, networks: bool) -> bool:
     """Return whether Docker connects to HOST:PORT directly. `networks`: it accepts entries such as 10.0.0.0/8."""
     host = address.rpartition(":")[0].lower()
     entries = [entry.strip().lower() for entry in no_proxy.split(",") if entry.strip()]
-    if host == "localhost" or _is_in(host, "127.0.0.0/8") or {"*", host, address.lower()}.intersection(entries):
+    if host == "localhost" or _is_in_network(host, "127.0.0.0/8") or {"*", host, address.lower()}.intersection(entries):
         return True
-    if _is_in(host, "0.0.0.0/0"):
-        return networks and any(_is_in(host, entry) for entry in entries)
+    if _is_in_network(host, "0.0.0.0/0"):
+        return networks and any(_is_in_network(host, entry) for entry in entries)
     return any(host.endswith(f".{entry.lstrip('*.')}") for entry in entries)
 
 
-def _is_in(host: str, network: str) -> bool:
+def _is_in_network(host: str, network: str) -> bool:
     try:
         return ipaddress.ip_address(host) in ipaddress.ip_network(network, strict=False)
     except ValueError:

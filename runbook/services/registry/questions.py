@@ -1,4 +1,4 @@
-"""What `status` and the rules ask the registry, once for each reading."""
+"""The query that `status` and the diagnosis rules send to the registry, once per reading of the cluster."""
 
 from __future__ import annotations
 

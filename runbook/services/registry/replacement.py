@@ -1,4 +1,4 @@
-"""The step for the registry's container, which is replaced only with its images and its settings.
+"""The step for the registry's container. It refuses a replacement that would lose images or settings.
 
 Sources: those of `runbook.services.registry.location`; `registry/storage/paths.go` of distribution.
 """
@@ -83,7 +83,7 @@ def compare_script(directory: str, copy: str) -> str:
 class RegistryContainer(ServiceContainer):
     """The registry's container. `note` is added to the label, to distinguish several steps for the container.
 
-    The volume for /var/lib/registry names the directory of the images. A container that keeps them there is right,
+    The volume for /var/lib/registry names the directory of the images. A container that keeps them there matches,
     wherever it mounts that directory. One that keeps them elsewhere is replaced only if the directory has a complete
     copy. A storage driver such as s3 is kept.
 
@@ -104,7 +104,7 @@ class RegistryContainer(ServiceContainer):
         return next((host for host, inside in self.volumes.items() if inside == STORAGE), "")
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Raises StepFailed if a replacement would lose images or settings, or if its image is not supported."""
+        """Plan the container. Raises StepFailed if images or settings would be lost, or the image is unsupported."""
         inspected = None
         if isinstance(host[DockerInfo()], Found):
             self._refuse_second_registry(host)
@@ -118,7 +118,7 @@ class RegistryContainer(ServiceContainer):
             change = Container.plan_on(step, host, pending)
             if change is not None and "replace" in change.actions:
                 self._require_settings(inspected, settings, host)
-                change = self._with_images(change, settings, host)
+                change = self._require_same_images(change, settings, host)
         if change is None or change.kept:
             return change
         return replace(change, consequence="; ".join([change.consequence, *notes]))
@@ -138,12 +138,12 @@ class RegistryContainer(ServiceContainer):
                 )
 
     def fitted(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> RegistryContainer:
-        """Return this step in the terms of a container that reaches the same effect with other mounts or variables."""
-        current, step = variables(inspected["Config"]), self._with_access(inspected, settings)
+        """Return a copy of this step that accepts the existing container's equivalent mounts and variables."""
+        current, step = variables(inspected["Config"]), self._with_access_settings(inspected, settings)
         if settings.unknown:
             return step
         environment, volumes, managed = dict(step.environment), dict(step.volumes), set(step.managed)
-        loses_file = self._loses_file(inspected, settings, host)
+        loses_file = self._loses_config_file(inspected, settings, host)
         has_effect = environment.get(DELETE_ENABLED) == str(settings.deletes).lower()
         if has_effect and not loses_file and DELETE_ENABLED not in current:
             del environment[DELETE_ENABLED]
@@ -152,7 +152,7 @@ class RegistryContainer(ServiceContainer):
         implied = {"command"} if settings.mount_of(settings.file) else set()  # another image may read another file
         mount = settings.mount_of(settings.root)
         volumes.pop(self._data_dir, None)
-        if mount is not None and self._is_in_place(settings, host):
+        if mount is not None and self._uses_data_dir(settings, host):
             implied.add(mount.setting)
         elif self._data_dir and settings.kind("storage") in _LOCAL_DRIVERS:
             volumes[self._data_dir] = settings.root
@@ -162,8 +162,8 @@ class RegistryContainer(ServiceContainer):
             step, environment=environment, volumes=volumes, managed=frozenset(managed), implied=frozenset(implied)
         )
 
-    def _with_access(self, inspected: Mapping[str, Any], settings: RegistrySettings) -> RegistryContainer:
-        """Return this step so that it removes TLS and users only where the runbook has set them."""
+    def _with_access_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings) -> RegistryContainer:
+        """Return a copy of this step that removes TLS and users only where the runbook has set them."""
         current, environment, removable = variables(inspected["Config"]), self.environment, {READ_ONLY}
         users = {name: value for name, value in current.items() if name.startswith("REGISTRY_AUTH")}
         if users.items() <= USERS.items() and not settings.configured.get("auth"):
@@ -177,7 +177,7 @@ class RegistryContainer(ServiceContainer):
             managed.add(f"volume {FILES}")
         return replace(self, environment=environment, managed=frozenset(managed))
 
-    def _is_in_place(self, settings: RegistrySettings, host: HostFacts) -> bool:
+    def _uses_data_dir(self, settings: RegistrySettings, host: HostFacts) -> bool:
         if settings.directory is None or not self._data_dir:
             return False
         if settings.directory == self._data_dir:
@@ -185,7 +185,7 @@ class RegistryContainer(ServiceContainer):
         current, desired = host.existing(map(RealPath, (settings.directory, self._data_dir)))
         return current == desired
 
-    def _loses_file(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> bool:
+    def _loses_config_file(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> bool:
         """Return whether the configuration file belongs to an image that is replaced."""
         return self._gets_another_image(inspected, host) and settings.mount_of(settings.file) is None
 
@@ -200,8 +200,8 @@ class RegistryContainer(ServiceContainer):
             raise StepFailed(settings.problem, hint)
         hint = f"copy it to the host (docker cp {settings.container}:{settings.file} .), and mount it in the container"
         self._refuse_lost_files(inspected, settings, host, hint)
-        own = _unofficial_settings(settings)
-        if own and self._loses_file(inspected, settings, host):
+        own = _list_unofficial_settings(settings)
+        if own and self._loses_config_file(inspected, settings, host):
             message = f"{settings.file} of the current image sets {', '.join(own)}, which {self.image} may lack"
             raise StepFailed(message, hint)
 
@@ -222,9 +222,9 @@ class RegistryContainer(ServiceContainer):
                 message = f"{path} ({'.'.join(keys)}) exists only inside {settings.container}: a new one would lose it"
                 raise StepFailed(message, hint.replace(settings.file, path))
 
-    def _with_images(self, change: Change, settings: RegistrySettings, host: HostFacts) -> Change:
-        """Return a replacement that is known to serve the same images. Raises StepFailed otherwise."""
-        if self._is_in_place(settings, host) or settings.kind("storage") not in _LOCAL_DRIVERS:
+    def _require_same_images(self, change: Change, settings: RegistrySettings, host: HostFacts) -> Change:
+        """Return `change`, with a check of the copy if the images move. Raises StepFailed if images would be lost."""
+        if self._uses_data_dir(settings, host) or settings.kind("storage") not in _LOCAL_DRIVERS:
             return change
         name, target = settings.container, self._data_dir
         if (directory := settings.directory) is None:
@@ -246,7 +246,7 @@ class RegistryContainer(ServiceContainer):
         )
 
 
-def _unofficial_settings(settings: RegistrySettings) -> list[str]:
+def _list_unofficial_settings(settings: RegistrySettings) -> list[str]:
     """Return the names of the settings that the configuration of the official image does not have."""
     names = sorted(settings.configured.keys() - {"version", "log", "health", *_OFFICIAL})
     for section, usual in _OFFICIAL.items():

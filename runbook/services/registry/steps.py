@@ -1,6 +1,6 @@
-"""Steps on hosts: the registry's image, files and container (document 7.1, 7.3), and Docker's trust in it (7.2).
+"""Steps on hosts: the registry's image, files and container (2016 guide, 7.1, 7.3), and Docker's trust in it (7.2).
 
-The document has two conflicting `docker run --name registry` commands; the one that allows deletions is used. With
+The 2016 guide has two conflicting `docker run --name registry` commands; the one that allows deletions is used. With
 `security: tls` the container gets certificate, key and htpasswd from a directory of the host.
 
 With `security: insecure` the registry is added to `insecure-registries` in daemon.json. If the command line of Docker
@@ -117,7 +117,7 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
 
 def container_steps(site: Site, certificate: Certificate | None) -> tuple[Step, ...]:
     """Return the steps that run the registry: its files (for TLS), its container, and a restart if files changed."""
-    files = _files(site, certificate) if certificate else ()
+    files = _build_file_steps(site, certificate) if certificate else ()
     paths = tuple(step.path for step in files if isinstance(step, File | Htpasswd))
     restart = (RestartIfFilesNewer(site.registry.container, paths, site.registry.data_dir),) if paths else ()
     # SELinux labels, set after the files, because a new file gets the default label of its directory
@@ -126,7 +126,7 @@ def container_steps(site: Site, certificate: Certificate | None) -> tuple[Step, 
 
 
 def keeps_own_files(site: Site, host: HostFacts) -> bool:
-    """Return whether the container that was found with its certificate elsewhere is still there. Raises FactUnknown."""
+    """Return whether the adopted container still exists, with its certificate outside `FILES`. Raises FactUnknown."""
     name = site.registry.container
     if f"container {name}: volume {FILES}" not in host.as_found.entries or not isinstance(host[DockerInfo()], Found):
         return False
@@ -134,7 +134,8 @@ def keeps_own_files(site: Site, host: HostFacts) -> bool:
     return found is not None and all(mount.destination != FILES for mount in mounts(found.inspected))
 
 
-def _files(site: Site, certificate: Certificate) -> tuple[Step, ...]:
+def _build_file_steps(site: Site, certificate: Certificate) -> tuple[Step, ...]:
+    """Return the steps that write the certificate, the key and, if there is a user, htpasswd to `FILES`."""
     login = credentials(site)
     return (
         Directory(FILES, mode="0700"),
@@ -180,8 +181,8 @@ class Htpasswd(EditedFile):
         if present is not None and present.size > CONTENT_CAP:
             raise StepFailed(f"{self.path} is larger than {CONTENT_CAP} bytes", "check the file; nothing was changed")
         content = present.data if present else b""
-        current = "no such user" if self._hash(content) is None else "another password"
-        differences = {} if self._matches(content) else {self.user: (current, "password of the parameters")}
+        current = "no such user" if self._find_hash(content) is None else "another password"
+        differences = {} if self._has_password(content) else {self.user: (current, "password of the parameters")}
         if present is None:
             return Change("create", before_after(differences), observed="absent", content=self._edited(content))
         if present.mode != 0o600:
@@ -196,7 +197,8 @@ class Htpasswd(EditedFile):
         return self._build_write_script(change, "0600", "root:root")
 
     def _edited(self, before: bytes) -> bytes:
-        if self._matches(before):
+        """Return the file's content with a new hash for the user; unchanged if the existing hash matches."""
+        if self._has_password(before):
             return before
         prefix = f"{self.user}:".encode()
         # The registry verifies the hash at every request; each additional round doubles the time for it.
@@ -204,14 +206,14 @@ class Htpasswd(EditedFile):
         others = [line for line in before.splitlines() if not line.startswith(prefix)]
         return b"\n".join([*others, prefix + hashed, b""])
 
-    def _hash(self, content: bytes) -> bytes | None:
+    def _find_hash(self, content: bytes) -> bytes | None:
         """Return the hash of the user, or None. If there are several, the registry uses the last one."""
         prefix = f"{self.user}:".encode()
         hashes = [line.removeprefix(prefix).strip() for line in content.splitlines() if line.startswith(prefix)]
         return hashes[-1] if hashes else None
 
-    def _matches(self, content: bytes) -> bool:
-        hashed = self._hash(content)
+    def _has_password(self, content: bytes) -> bool:
+        hashed = self._find_hash(content)
         try:
             return hashed is not None and bcrypt.checkpw(self.password.reveal().encode(), hashed)
         except ValueError:  # not a bcrypt hash; the registry accepts no other
@@ -305,10 +307,10 @@ def trust_steps(
         return (*certificate, service)
     package = (docker_steps.install(site),) if mode is Mode.PLAN else ()
     unused = (Absent(f"{directory}/ca.crt"),) if trust.ca and not tls else ()
-    return (*package, *certificate, *_insecure_registries(address, trust, insecure=not tls), *unused, service)
+    return (*package, *certificate, *_build_insecure_registry_steps(address, trust, insecure=not tls), *unused, service)
 
 
-def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple[Step, ...]:
+def _build_insecure_registry_steps(address: str, trust: Trust, *, insecure: bool) -> tuple[Step, ...]:
     """Return the steps that add the registry to Docker's insecure registries, or remove it if not `insecure`.
 
     The steps edit the list wherever Docker on this host reads it: on its command line or in daemon.json. Other entries
@@ -317,17 +319,17 @@ def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple
     """
     bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
-    others = _kept_from_dropin(address, trust, insecure)
+    others = _select_kept_dropin_entries(address, trust, insecure)
     if not trust.flags:
-        return _list_in_settings(address, trust, others, insecure, bom), *without_dropin
+        return _build_daemon_json_step(address, trust, others, insecure, bom), *without_dropin
     # Docker does not start with the option in both places. So use the command line, and remove the key.
     without_key = JsonMembers(SETTINGS, {KEY: None}, bom=bom)
-    if further := _further_flags(address, trust, others, insecure):
+    if further := _list_added_registries(address, trust, others, insecure):
         return without_key, Directory(_DROPIN_DIRECTORY), File(DROPIN, dropin_content(trust.command, further))
     return without_key, *without_dropin
 
 
-def _kept_from_dropin(address: str, trust: Trust, insecure: bool) -> list[str]:
+def _select_kept_dropin_entries(address: str, trust: Trust, insecure: bool) -> list[str]:
     """Return the entries of the runbook's drop-in, without an earlier address that `address` replaces."""
     entries = list(trust.added or ())
     if not insecure or not entries:
@@ -336,7 +338,7 @@ def _kept_from_dropin(address: str, trust: Trust, insecure: bool) -> list[str]:
     return entries[:-1] if has_moved else entries
 
 
-def _further_flags(address: str, trust: Trust, others: Sequence[str], insecure: bool) -> list[str]:
+def _list_added_registries(address: str, trust: Trust, others: Sequence[str], insecure: bool) -> list[str]:
     """Return the registries that the drop-in adds to Docker's command line, with `address` as the last."""
     entries = dict.fromkeys((*(trust.listed or ()), *others))
     further = [entry for entry in entries if entry not in trust.flags]
@@ -347,7 +349,7 @@ def _further_flags(address: str, trust: Trust, others: Sequence[str], insecure: 
     return sorted(further, key=lambda entry: entry == address)
 
 
-def _list_in_settings(address: str, trust: Trust, others: Sequence[str], insecure: bool, bom: bool) -> Step:
+def _build_daemon_json_step(address: str, trust: Trust, others: Sequence[str], insecure: bool, bom: bool) -> Step:
     """Return the step that adds `others` to the list in daemon.json, and adds or removes `address`."""
     if insecure:
         included = tuple(others)
@@ -379,7 +381,7 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
         enabled=None,
         restart_if_newer=(SETTINGS, DROPIN, _DROPIN_DIRECTORY),  # the directory changes if a drop-in is removed
         gate=docker_steps.RESTART if trust.stopped else None,
-        consequence=_stopping(Workload(tuple(map(str, trust.stopped)))),
+        consequence=_describe_restart(Workload(tuple(map(str, trust.stopped)))),
         package=site.docker.package,
         own_drop_ins=(DROPIN,),
         allowed_drop_ins=site.docker.allowed_drop_ins,
@@ -389,7 +391,7 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
     )
 
 
-def _stopping(workload: Workload | str) -> str:
+def _describe_restart(workload: Workload | str) -> str:
     return (
         f"the restart stops {workload}. Those with the restart policy always or unless-stopped start again with "
         "Docker; Marathon replaces its tasks"
@@ -420,17 +422,18 @@ class DockerWithTrust(docker_steps.DockerUnit):
         return (*super().needed_facts, *docker_restart.QUERY.needed_facts)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        if conflict := self._conflict():
+        """Return the reload or gated restart that Docker needs, or None. Raises StepFailed on a conflict."""
+        if conflict := self._find_conflict():
             raise StepFailed(*conflict)
         is_configured_later = not pending.isdisjoint(self.restart_if_newer)
         if not is_configured_later and PackagedDaemon.plan_on(self, host, pending) is None:
             return None
         docker = docker_restart.DockerRestart.of(host)
         workload = Workload.of(host).ended(docker.next_restores)
-        foreseen = _stopping(self.tasks.describe(workload)) if self.tasks else ""
+        foreseen = _describe_restart(self.tasks.describe(workload)) if self.tasks else ""
         if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
-            return self._after_first_start(host, pending).with_gate(docker_steps.RESTART, foreseen)
-        step = self._gated_for(workload)
+            return self._plan_before_first_start(host, pending).with_gate(docker_steps.RESTART, foreseen)
+        step = self._with_gate_for(workload)
         if self._expects_other_tasks(pending):
             step = replace(self, gate=docker_steps.RESTART, consequence=foreseen)
         change = PackagedDaemon.plan_on(step, host, pending)
@@ -448,13 +451,13 @@ class DockerWithTrust(docker_steps.DockerUnit):
         return docker.guarded(change, self._is_own)
 
     def _expects_other_tasks(self, pending: frozenset[str]) -> bool:
-        """Return whether this is a plan whose restart will meet other tasks than those that run now."""
+        """Return whether this is a plan, and other tasks will run at the restart than run now."""
         if not self.tasks or not self.foresees:
             return False
         return self.tasks.are_due or ANYTHING in pending  # an upgrade replaces tasks
 
-    def _after_first_start(self, host: HostFacts, pending: frozenset[str]) -> Change:
-        """Return the change of a Docker that does not run yet. Only the running one shows whether it can reload."""
+    def _plan_before_first_start(self, host: HostFacts, pending: frozenset[str]) -> Change:
+        """Return the change for a Docker that does not run yet, so that it is unknown whether it can reload."""
         restart = "restart, unless Docker can reload its settings"
         start = None
         if ANYTHING not in pending:  # otherwise a package still has to bring the unit
@@ -467,13 +470,13 @@ class DockerWithTrust(docker_steps.DockerUnit):
         """Return whether an insecure registry is the site's, or one that the runbook's drop-in has added."""
         return covers(entry, self.registry) or same_host(entry, self.registry) or entry in (self.trust.added or ())
 
-    def _gated_for(self, workload: Workload) -> DockerWithTrust:
+    def _with_gate_for(self, workload: Workload) -> DockerWithTrust:
         """Return this step with the gate that a restart needs if it ends `workload`."""
         if not workload.docker_runs:
             return self
         if workload.at_stake:
             return replace(
-                self, gate=docker_steps.RESTART, consequence=_stopping(workload), listings=(workload.listing,)
+                self, gate=docker_steps.RESTART, consequence=_describe_restart(workload), listings=(workload.listing,)
             )
         return replace(self, gate=None, consequence="")
 
@@ -495,12 +498,16 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if self.unit_on(host).active != "activating":
             reported = host.need(DockerInfo()).insecure_registries
         if reported is None:
-            return super()._find_unloaded_updates(host, pending) or self._differing_flags(host) or self._removed(host)
+            return (
+                super()._find_unloaded_updates(host, pending)
+                or self._find_unloaded_flags(host)
+                or self._find_removed_settings(host)
+            )
         if changing or trusts(reported, self.registry) is not self.secure:
             return changing
         return [DROPIN if self.trust.flags else SETTINGS]
 
-    def _differing_flags(self, host: HostFacts) -> list[str]:
+    def _find_unloaded_flags(self, host: HostFacts) -> list[str]:
         """Return the files that set the insecure registries, if the daemon's command line is out of date."""
         current = trusts(self.trust.arguments, self.registry)
         differs = current if self.secure else bool(self.trust.flags) and not current
@@ -508,7 +515,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
             return []
         return [*self.trust.sources] or ["its unit"]
 
-    def _removed(self, host: HostFacts) -> list[str]:
+    def _find_removed_settings(self, host: HostFacts) -> list[str]:
         """Return daemon.json if it was removed after the daemon started; for daemons that report no registries."""
         started = self.started_on(host)
         if not self.secure or started is None or host.value(PathStatus(SETTINGS)) is not None:
@@ -531,7 +538,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
         """Return whether the daemon can reload the change: only daemon.json differs, and Docker is new enough."""
         return self.trust.reloads and not self.trust.flags and DROPIN not in pending and not self.trust.arguments
 
-    def _conflict(self) -> tuple[str, str] | None:
+    def _find_conflict(self) -> tuple[str, str] | None:
         """Return why Docker's configuration must not be changed on this host, and a hint."""
         trust, sources = self.trust, ", ".join(self.trust.sources)
         if trust.problem:

@@ -132,6 +132,7 @@ def read_images(registry: Registry, names: Iterable[ImageName]) -> tuple[TaggedI
 
 
 def _read_tag(registry: Registry, repository: str, tag: str) -> TaggedImage:
+    """Fetch the manifests and configurations of one tag. Lost or damaged content becomes the result's `problem`."""
     own_digest: str | None = None
     manifests: list[Manifest] = []
     configs: list[ImageConfig] = []
@@ -169,7 +170,7 @@ def repositories_table(content: Survey) -> pd.DataFrame:
             "repository": list(images),
             "tags": [len(own) for own in images.values()],
             "newest": [max((image.created for image in own if image.created), default=None) for own in images.values()],
-            "size": [_total({k: v for image in own for k, v in image.blobs.items()}) for own in images.values()],
+            "size": [_sum_sizes({k: v for image in own for k, v in image.blobs.items()}) for own in images.values()],
         },
     )
 
@@ -189,7 +190,7 @@ def tags_table(content: Survey) -> pd.DataFrame:
             "tag": [image.tag for image in images],
             "digest": [image.digest for image in images],
             "platforms": [image.platforms for image in images],
-            "size": [_total(image.blobs) for image in images],
+            "size": [_sum_sizes(image.blobs) for image in images],
             "layers": [len(own) if image.manifests else None for image, own in zip(images, layers, strict=True)],
             "created": [image.created for image in images],
             "age": [max(0.0, content.at - image.created) if image.created else None for image in images],
@@ -232,7 +233,7 @@ def for_people(frame: pd.DataFrame) -> pd.DataFrame:
     return frame.assign(**{name: to_cells(frame[name], make) for name, make in _CELLS.items() if name in frame})
 
 
-def _total(blobs: Mapping[str, Descriptor]) -> int | None:
+def _sum_sizes(blobs: Mapping[str, Descriptor]) -> int | None:
     """Return the total size of the blobs in bytes; None if there are none, or if the size of one is unknown."""
     sizes = [blob.size for blob in blobs.values()]
     known = [size for size in sizes if size is not None]

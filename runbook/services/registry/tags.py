@@ -66,10 +66,11 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
             tuple(client.tags_of(self.repository, digest)),
             tuple(client.indexes_of(self.repository, digest)),
             client.cached_manifest(self.repository, digest).total,
-            self._used(client, digest),
+            self._describe_users(client, digest),
         )
 
-    def _used(self, client: Registry, digest: str) -> tuple[str, ...]:
+    def _describe_users(self, client: Registry, digest: str) -> tuple[str, ...]:
+        """Describe each image in use that needs `digest`, with its users. Empty for a registry without a site."""
         if client.site is None:
             return ()
         with Hosts.of(client.site) as hosts:

@@ -1,8 +1,8 @@
-"""Which registries Docker trusts on each host, and whether that is what the site requires (document 7.2).
+"""Which registries Docker trusts on each host, and whether that is what the site requires (2016 guide, 7.2).
 
 Docker reads `insecure-registries` from /etc/docker/daemon.json, or `--insecure-registry` from its command line. **If
 both are set, Docker does not start** ('the following directives are specified both as a flag and in the configuration
-file'). So it matters where the flag comes from: a packaged unit that was edited as in the document, a drop-in, or a
+file'). So it matters where the flag comes from: a packaged unit that was edited as in the 2016 guide, a drop-in, or a
 variable of /etc/sysconfig/docker.
 
 With `security: tls` Docker needs the site's CA as /etc/docker/certs.d/HOST:PORT/ca.crt, a file that it reads at every
@@ -88,7 +88,9 @@ class Trust(DaemonState):
         launch.require_known()
         state = cls.of(host)
         words = launch.next_start.arguments if launch.next_start else ()
-        commands = [start for path in launch.unit_files for start in _settings(path, launch.files, "ExecStart")]
+        commands = [
+            start for path in launch.unit_files for start in _find_unit_settings(path, launch.files, "ExecStart")
+        ]
         command, place = commands[-1] if commands else ("", "")
         is_later = place.endswith(".conf") and PurePosixPath(place).name > PurePosixPath(DROPIN).name
         is_wrapped = launch.next_start is not None and launch.next_start.place != place
@@ -97,8 +99,8 @@ class Trust(DaemonState):
             state,
             command=command,
             flags=insecure_flags(words),
-            sources=tuple(path for path, text in launch.files.items() if FLAG in _uncommented(text)),
-            added=_added(host),
+            sources=tuple(path for path, text in launch.files.items() if FLAG in _strip_comments(text)),
+            added=_read_dropin_entries(host),
             overridden_by=place if is_later else "",
             listed=tuple(map(str, listed)) if isinstance(listed, list) else None,
             settings_file=dict(daemon_options(words)).get("--config-file", SETTINGS),
@@ -126,11 +128,13 @@ class Trust(DaemonState):
         return tuple(dict.fromkeys((*self.arguments, *(self.listed or ()))))
 
 
-def _added(host: HostFacts) -> tuple[str, ...] | None:
+def _read_dropin_entries(host: HostFacts) -> tuple[str, ...] | None:
     text = text_of(host, DROPIN)
     if text is None:
         return None
-    words = [word for line, _ in _settings(DROPIN, {DROPIN: text}, "Environment") for word in split_words(line)]
+    words = [
+        word for line, _ in _find_unit_settings(DROPIN, {DROPIN: text}, "Environment") for word in split_words(line)
+    ]
     return insecure_flags(["dockerd", *assignments(words).get(VARIABLE, "").split()])
 
 
@@ -205,7 +209,7 @@ def judge(site: Site, trust: Trust, ca: bytes = b"") -> tuple[bool, str]:
 
 
 def clients(hosts: Hosts) -> Hosts:
-    """Return the Docker hosts, without those that were found not to trust the registry at its address."""
+    """Return the Docker hosts, except those that `as_found` lists as not trusting the registry."""
     found, dockers = hosts.site.as_found.get(TRUST, {}), hosts.having("docker")
     if not found:
         return dockers
@@ -213,21 +217,22 @@ def clients(hosts: Hosts) -> Hosts:
 
 
 def absence(site: Site) -> str:
-    """Return the value in `as_found` for such a host. It no longer matches once the registry moves, or gets TLS."""
+    """Return the `as_found` value of a host without trust. It stops matching once the registry moves or gets TLS."""
     return f"none at {site.registry_address} ({site.registry.security})"
 
 
 def table(site: Site, trusts_by_host: Mapping[str, Trust], ca: bytes = b"") -> Table:
     """Return which registries Docker trusts on each host, and whether the site's is trusted as required."""
     address = site.registry_address or ""
-    rows = [(host, *_row(site, trust, address, ca)) for host, trust in trusts_by_host.items()]
+    rows = [(host, *_format_row(site, trust, address, ca)) for host, trust in trusts_by_host.items()]
     columns = ["host", "Docker", f"trusts {address}", "configured in", "insecure registries", "notes"]
     return Table(
         pd.DataFrame(rows, columns=columns), f"registries that Docker trusts ({site.registry.security})", (columns[2],)
     )
 
 
-def _row(site: Site, trust: Trust, address: str, ca: bytes) -> tuple[str, str, str, str, str]:
+def _format_row(site: Site, trust: Trust, address: str, ca: bytes) -> tuple[str, str, str, str, str]:
+    """Return the cells of one host: Docker's version, the verdict, the files, the insecure registries, and notes."""
     trusted, reason = judge(site, trust, ca)
     if trusted:
         mark = "✓"
@@ -251,11 +256,11 @@ def _row(site: Site, trust: Trust, address: str, ca: bytes) -> tuple[str, str, s
 # unit files
 
 
-def _uncommented(text: str) -> str:
+def _strip_comments(text: str) -> str:
     return "\n".join(line for line in text.splitlines() if not line.lstrip().startswith(("#", ";")))
 
 
-def _settings(path: str, files: Mapping[str, str], name: str) -> list[tuple[str, str]]:
+def _find_unit_settings(path: str, files: Mapping[str, str], name: str) -> list[tuple[str, str]]:
     """Return the values of a setting in a file of the unit, each with its file. Continued lines lose their indent."""
-    joined = {file: re.sub(r"\\\n\s*", " ", _uncommented(text)) for file, text in files.items()}
+    joined = {file: re.sub(r"\\\n\s*", " ", _strip_comments(text)) for file, text in files.items()}
     return [(value, place) for key, value, place in service_lines(path, joined) if key == name]

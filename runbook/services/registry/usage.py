@@ -42,7 +42,7 @@ def image_users(hosts: Hosts) -> ImageUsers:
     site = hosts.site
     declared = [(f"apps.{key} of the parameters", image_of(app)) for key, app in site.apps.items()]
     users: dict[ImageName, list[str]] = defaultdict(list)
-    for user, image in (*_of_marathon(site), *declared, *_of_containers(hosts.having("docker"))):
+    for user, image in (*_list_marathon_images(site), *declared, *_list_container_images(hosts.having("docker"))):
         if _may_be_in_registry(image, site.registry.port):
             users[ImageName.parse(image)].append(user)
     return {name: tuple(own) for name, own in users.items()}
@@ -54,7 +54,10 @@ def describe_use(name: ImageName, users: ImageUsers) -> str:
 
 
 def _may_be_in_registry(image: str, port: int) -> bool:
-    """Judge by the port, because a host has many names. A digest counts at any address, such as that of a proxy."""
+    """Return whether an image name may refer to the registry at `port`.
+
+    Only the port is compared, because a host has many names. A digest counts at any address, such as a proxy's.
+    """
     name = ImageName.parse(image)
     if not is_repository(name.repository):
         return False
@@ -65,7 +68,8 @@ def _may_be_in_registry(image: str, port: int) -> bool:
     return name.is_pinned or (is_tag(name.reference) and has_port)
 
 
-def _of_marathon(site: Site) -> Iterator[tuple[str, str]]:
+def _list_marathon_images(site: Site) -> Iterator[tuple[str, str]]:
+    """Yield (user, image) for each app, task and pod of Marathon. Raises StepFailed if Marathon does not answer."""
     if not site.having("marathon"):
         return
     try:
@@ -83,7 +87,8 @@ def _of_marathon(site: Site) -> Iterator[tuple[str, str]]:
             yield f"pod {pod['id']}", (container.get("image") or {}).get("id", "")
 
 
-def _of_containers(hosts: Hosts) -> Iterator[tuple[str, str]]:
+def _list_container_images(hosts: Hosts) -> Iterator[tuple[str, str]]:
+    """Yield (user, image) for each running container. Raises StepFailed if a host's Docker does not answer."""
     for host, state in daemon_states(hosts).items():
         if state.problem or (state.pid and not state.version):
             reason = state.problem or "Docker does not answer"

@@ -444,15 +444,17 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.chapter.MarathonChapter.check_lost_hosts": ask_in(MarathonChapter, "check_lost_hosts"),
         "services.marathon.apps.recovery.CrashDrill.kill": ask(drill.kill),
         "services.marathon.apps.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
-        "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
+        "services.mysql.chapter.MySql._query_in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.durability.DurabilityTest.perform": lambda: f"{note_kill(ID)}docker kill {ID}",
-        "services.registry.chapter.RegistryChapter._up": lambda: registry_chapter.RegistryChapter(site)._version_probe,
+        "services.registry.chapter.RegistryChapter._probe_container": lambda: (
+            registry_chapter.RegistryChapter(site)._version_probe
+        ),
         "services.registry.checks.reached": ask(registry_checks.reached),
         "services.registry.checks.on_disk": located(ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1"))),
         "services.registry.checks._push_and_pull": lambda: registry_checks.round_trip_script(
             site, "x:1", f"{address}/x:1"
         ),
-        "services.registry.checks._pull": lambda: registry_checks.pull_script(site, f"{address}/x@{digest}"),
+        "services.registry.checks._check_pull": lambda: registry_checks.pull_script(site, f"{address}/x@{digest}"),
         "services.registry.garbage.dry_run": lambda: garbage.dry_run_script(site, True, "/opt/registry"),
         "services.registry.rules.server.damaged": lambda: storage.damaged_script("/opt/registry"),
         "services.syslog.steps.delivered.deliver": ask(lambda hosts: syslog.delivered(site, hosts)),

@@ -1,1 +1,1 @@
-"""The rules that find why pushes, pulls and deletions fail (document 7.5). Begin with `server`."""
+"""The rules that find why pushes, pulls and deletions fail (2016 guide, 7.5). Begin with `server`."""

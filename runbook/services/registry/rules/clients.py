@@ -1,6 +1,6 @@
 """Whether the Docker of each host trusts the site's registry, and reaches it.
 
-These rules lie in Docker's area, because they run on each of its hosts. They find nothing while the registry is silent,
+These rules belong to Docker's area: they run on each of its hosts. They find nothing while the registry is silent,
 as it is before chapter 7.
 """
 
@@ -107,15 +107,15 @@ def trust(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     if trusts(own.effective, address):
         yield UNVERIFIED.finding(host.name, f"{address} is among its insecure registries", address=address)
     elif site.registry.security == "tls":
-        yield _untrusted(site, host.name, f"{ca.path}: {reason}")
+        yield _build_untrusted_finding(site, host.name, f"{ca.path}: {reason}")
     else:
         evidence = f"{address} is not among the insecure registries of Docker: {', '.join(own.effective) or 'none'}"
         if trusts(own.listed or (), address):
             evidence += f"; it is in {SETTINGS}, which Docker has not read since"
-        yield _untrusted(site, host.name, evidence)
+        yield _build_untrusted_finding(site, host.name, evidence)
 
 
-def _untrusted(site: Site, host: str, evidence: str) -> Finding:
+def _build_untrusted_finding(site: Site, host: str, evidence: str) -> Finding:
     finding = UNTRUSTED.finding(host, evidence, address=site.registry_address)
     if TRUST in found_on(site, host):  # chapter 7 would leave this host as it is
         return replace(finding, hint=f"first remove '{TRUST}' from as_found; {finding.hint}")

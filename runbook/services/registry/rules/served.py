@@ -1,4 +1,4 @@
-"""Why the container of the registry, or of its web UI, does not serve its port. Each cause is named with the service.
+"""Find why the container of the registry or of its web UI does not serve its port.
 
 Source: 'Inspect a container' of Docker's Engine API.
 """
@@ -128,9 +128,10 @@ CAUSES = (
 
 @dataclass(frozen=True)
 class ServedPort:
-    """A service that the container `name`, of the image `tag`, offers at `port` of a host, by the parameters.
+    """A service as the parameters declare it: the container `name`, of the image `tag`, at `port` of a host.
 
-    chapter: the one that runs it. path: what to request. at_start: the messages with which it ends.
+    chapter: the chapter that runs the service. path: the URL path to probe. at_start: the known causes of a failed
+    start.
     """
 
     service: str
@@ -144,7 +145,7 @@ class ServedPort:
     at_start: Sequence[KnownCause]
 
     def container(self, host: HostFacts) -> ContainerDetails | None:
-        """Return its container: one of its image that has the port, or else the one with its name."""
+        """Return the service's container: one of the image `tag` that publishes the port, or else the one `name`d."""
         for container in publishers(host, self.name, [self.port]):
             holder = Published.of(container)
             if not holder.is_task and holder.same_image(self.tag):
@@ -158,25 +159,26 @@ class ServedPort:
         return replace(finding, cause=f"{self.service}: {cause.cause}")
 
     def not_running(self, host: HostFacts) -> Iterator[Finding]:
-        """Yield why its container does not run, if it does not. Raises FactUnknown."""
-        served, report, container = self._read(host)
+        """Yield a finding with the cause if the service's container does not run. Raises FactUnknown."""
+        served, report, container = self._read_container(host)
         if container is None or not report.running:
-            yield served._not_running(host, report, container)
+            yield served._explain_stopped(host, report, container)
 
     def explain(self, host: HostFacts, error: ServiceError) -> Iterator[Finding]:
         """Yield why this machine got an error from the service. Raises FactUnknown."""
         yield from self.not_running(host)
-        served, report, container = self._read(host)
+        served, report, container = self._read_container(host)
         if container is not None and report.running:
-            yield served._running(host, report, container, error)
+            yield served._explain_running(host, report, container, error)
 
-    def _read(self, host: HostFacts) -> tuple[ServedPort, ContainerReport, ContainerDetails | None]:
+    def _read_container(self, host: HostFacts) -> tuple[ServedPort, ContainerReport, ContainerDetails | None]:
         host.load([InspectedContainer(self.name), Clock(), Processes()])
         container = self.container(host)
         served = replace(self, name=container.name) if container else self
         return served, ContainerReport.read(self.host, served.name, host), container
 
-    def _not_running(self, host: HostFacts, report: ContainerReport, container: ContainerDetails | None) -> Finding:
+    def _explain_stopped(self, host: HostFacts, report: ContainerReport, container: ContainerDetails | None) -> Finding:
+        """Return the finding that explains why the container is missing, paused or stopped."""
         state = report.inspected.get("State", {})
         status = f"{self.name}: {report.status}"
         if state.get("Paused"):
@@ -201,9 +203,10 @@ class ServedPort:
             return self.finding(ENDS, status + complaint(lines, or_last=True))
         return self.finding(STOPPED, status)
 
-    def _running(
+    def _explain_running(
         self, host: HostFacts, report: ContainerReport, container: ContainerDetails, error: ServiceError
     ) -> Finding:
+        """Return the finding that explains why a request to the running container failed with `error`."""
         if pids := suspended(host, container):
             return self.finding(
                 SUSPENDED, f"process {pids[0]} of {self.name} is in state T", pid=pids, program=self.name
@@ -225,12 +228,12 @@ class ServedPort:
 
 
 def is_silence(error: ServiceError) -> bool:
-    """Return whether an error means that nothing came back. Those of TLS and of a tunnel have their own causes."""
+    """Return whether an error means that no answer arrived. Errors of TLS and of an SSH tunnel do not count."""
     return type(error) in (EndpointUnreachable, EndpointTimeout, ConnectionCut)
 
 
 def log_since_start(host: HostFacts, container: ContainerDetails) -> list[str]:
-    """Return the end of what a container has logged since it last started, masked; while it runs, only `RECENT` lines.
+    """Return the last masked log lines since the container started; if it runs, only of the last `RECENT` seconds.
 
     If the log is unknown, the only line is the reason.
     """

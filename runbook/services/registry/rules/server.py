@@ -1,6 +1,6 @@
 """Whether the registry answers, and accepts pushes and deletions.
 
-Pulls from a registry that cannot write work all the same, so nothing else shows that until a push fails.
+A registry that cannot write still serves pulls, so without these rules nothing shows the fault until a push fails.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from runbook.site import Site
 APPLY = ApplyCommand(7, "{host}")
 _SOURCE = "distribution 2.8.2, registry/registry.go and registry/handlers/app.go"
 _STORED = "http.response.status=201"
-"""In the line for an upload that has succeeded."""
+"""Marks the log line of a successful upload."""
 
 AT_START = (
     KnownCause(
@@ -162,8 +162,8 @@ def container(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.REGISTRY, "storage", *OF_STORAGE, DIRECTORY_GONE, NO_DELETIONS)
 def writes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find why a running registry fails requests. Errors before its last successful upload are over."""
-    running = _running(cluster.site, host)
+    """Find why a running registry fails requests. Errors logged before its last successful upload are ignored."""
+    running = _find_running_container(cluster.site, host)
     if running is None:
         return
     lines = log_since_start(host, running)
@@ -183,7 +183,7 @@ def writes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 @host_rule(Area.REGISTRY, "damaged files", *storage.DAMAGES)
 def files(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the files that a full disk or a crash has left without their content."""
-    if _running(cluster.site, host):
+    if _find_running_container(cluster.site, host):
         yield from damaged(cluster)
 
 
@@ -191,7 +191,7 @@ def files(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 def damaged(cluster: ClusterReading) -> list[Finding]:
     """Return the damaged files of a running registry; none if it keeps its images elsewhere. Raises StepFailed."""
     host = cluster.host(cluster.site.having("registry")[0].name)
-    running = _running(cluster.site, host)
+    running = _find_running_container(cluster.site, host)
     directory = running and RegistrySettings.of(host, running.inspected).directory
     if not directory:
         return []
@@ -204,9 +204,9 @@ def damaged(cluster: ClusterReading) -> list[Finding]:
     return list(storage.damaged_files(host.name, output.stdout))
 
 
-def _running(site: Site, host: HostFacts) -> ContainerDetails | None:
-    found = served(site).container(host)
-    if found is None or not found.is_running:
+def _find_running_container(site: Site, host: HostFacts) -> ContainerDetails | None:
+    details = served(site).container(host)
+    if details is None or not details.is_running:
         return None
-    state = found.inspected["State"]
-    return None if state.get("Paused") or state.get("Restarting") else found
+    state = details.inspected["State"]
+    return None if state.get("Paused") or state.get("Restarting") else details

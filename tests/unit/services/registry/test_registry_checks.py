@@ -292,7 +292,7 @@ def test_a_host_keeps_exactly_the_tags_that_it_had(tmp_path: Path, host: LocalHo
     write_program(program.parent, "sleep", "exit 1")  # the watch for progress would hold the output open for a second
     script = checks.round_trip_script(site(), tag, name).replace("/run/", f"{tmp_path}/")
     frame = host.run(Piece("0", question(script)))["0"]
-    commands = checks._commands(Output(frame.out, frame.err, frame.status))
+    commands = checks._parse_commands(Output(frame.out, frame.err, frame.status))
     assert [command.name for command in commands if command.status] == [fails] * bool(fails)
     assert {file.name: file.read_text() for file in images.iterdir()} == before
 

@@ -32,6 +32,6 @@ def test_an_address_may_omit_a_default_port(
         open_ports: 1-65535
         registry: {{port: {port}}}
     """
-    monkeypatch.setattr(usage, "_of_containers", lambda hosts: [("container shop on node1", image)])
+    monkeypatch.setattr(usage, "_list_container_images", lambda hosts: [("container shop on node1", image)])
     with Hosts.of(Site.parse(parameters, tmp_path / "site.yml")) as hosts:
         assert (ImageName("shop", "1") in usage.image_users(hosts)) is is_used
