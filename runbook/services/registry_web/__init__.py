@@ -1,4 +1,4 @@
-"""The registry web UI (document 8), a web page that lists the content of the registry. Begin with `chapter`.
+"""The registry web UI (2016 guide, 8), a web page that lists the content of the registry. Begin with `chapter`.
 
 - `steps`: its image and container, and the environment variables that its version reads.
 - `client`: which repositories it lists.

@@ -65,7 +65,7 @@ class RegistryWeb(Chapter):
     def show_addresses(self) -> Table:
         """8.2: show the address of each web UI, its image and state, and the registry that it queries."""
         rows = []
-        for report in self._inspect():
+        for report in self._inspect_containers():
             address = steps.queried_address(report.environment, self.site.registry_web.variables)
             queried = f"{address[0]}:{address[1]}" if address and report.inspected else ""
             with web_ui(self.site, report.host) as endpoint:
@@ -82,7 +82,7 @@ class RegistryWeb(Chapter):
     @section("8.2 answer", "The web UI answers")
     def check_page(self) -> CheckResult:
         """8.2, check: the web UI of each host answers this machine, directly or through SSH."""
-        return self._check_selected("the web UI answers", self._answers, START_DEADLINE)
+        return self._check_selected("the web UI answers", self._probe_pages, START_DEADLINE)
 
     @section("8.2 list", "The web UI lists the registry")
     def check_repositories(self) -> CheckResult:
@@ -90,7 +90,7 @@ class RegistryWeb(Chapter):
 
         Raises CheckFailed with a diagnosis.
         """
-        return self._check_selected("the web UI lists what the registry has", self._lists, LIST_DEADLINE)
+        return self._check_selected("the web UI lists what the registry has", self._compare_listings, LIST_DEADLINE)
 
     @section("8.3.1", "Images and versions")
     def show_supported_images(self) -> Table:
@@ -105,7 +105,10 @@ class RegistryWeb(Chapter):
     @section("8.3.2 logs", "Logs of both containers")
     def show_logs(self, lines: int = 5) -> Table:
         """8.3.2: show the last log lines of both containers."""
-        reports = [*inspect(self.hosts("registry"), self.site.registry.container, lines), *self._inspect(lines)]
+        reports = [
+            *inspect(self.hosts("registry"), self.site.registry.container, lines),
+            *self._inspect_containers(lines),
+        ]
         rows = [(report.host.name, report.name, report.mark, "\n".join(report.log)) for report in reports]
         frame = pd.DataFrame(rows, columns=["host", "container", "state", "last lines"])
         return Table(frame, "docker logs", states=("state",), logs=("last lines",))
@@ -113,7 +116,9 @@ class RegistryWeb(Chapter):
     @section("8.3.4", "Port")
     def check_registry_address(self) -> CheckResult:
         """8.3.4, check: the web UI queries the address and port at which the registry is published."""
-        return self._check_selected("the web UI queries the registry's address", self._queries, deadline=10.0)
+        return self._check_selected(
+            "the web UI queries the registry's address", self._compare_queried_addresses, deadline=10.0
+        )
 
     # the parts
 
@@ -121,34 +126,34 @@ class RegistryWeb(Chapter):
     def _members(self) -> Hosts:
         return self.hosts("registry_web")
 
-    def _inspect(self, lines: int = 1) -> tuple[ContainerReport, ...]:
+    def _inspect_containers(self, lines: int = 1) -> tuple[ContainerReport, ...]:
         return inspect(self._members, self.site.registry_web.container, lines)
 
     def _check_selected(self, claim: str, probe: Callable[[Hosts], CheckOutcome], deadline: float) -> CheckResult:
-        """Check the web UIs that this run may change. The others may still have their former port or registry."""
+        """Run a check on the web UIs that this run may change. Others may still have their former port or registry."""
         if not self._members.selected():
             return self.check(claim, lambda: CheckOutcome.not_evaluated(NOT_SELECTED))
         hosts = selected_for(claim, self._members)
         return self.check(claim, lambda: probe(hosts), deadline)
 
-    def _answers(self, hosts: Hosts) -> CheckOutcome:
+    def _probe_pages(self, hosts: Hosts) -> CheckOutcome:
         answers = []
         for host in hosts:
             with web_ui(self.site, host) as endpoint:
                 answers.append(f"{endpoint.url} answers {endpoint.get('/').status}{route_note(host.address)}")
         return CheckOutcome(True, "; ".join(answers))
 
-    def _lists(self, hosts: Hosts) -> CheckOutcome:
+    def _compare_listings(self, hosts: Hosts) -> CheckOutcome:
         outcomes = (checks.lists_registry(self.site, host) for host in hosts)
         first = next(outcomes)
         return next((outcome for outcome in (first, *outcomes) if not outcome.holds), first)
 
-    def _queries(self, hosts: Hosts) -> CheckOutcome:
+    def _compare_queried_addresses(self, hosts: Hosts) -> CheckOutcome:
         (registry,) = inspect(self.hosts("registry"), self.site.registry.container)
         return checks.queries_registry(self.site, inspect(hosts, self.site.registry_web.container, 1), registry)
 
     def explain_failure(self, section: str = "", error: ApplyFailed | CheckFailed | None = None) -> Findings:
-        """Return whether web UI, registry, network or variables are at fault."""
+        """Return the findings that show whether the web UI, the registry, the network or the variables are at fault."""
         return self.find_causes()
 
 
@@ -169,7 +174,7 @@ _IMAGES = (
 
 def choice(site: Site) -> Table:
     """Return the API version and the variables that each image supports, and whether this site can use the image."""
-    version, reason = _api_version(site)
+    version, reason = _detect_api_version(site)
     tag = site.images[site.registry_web.image].tag if site.registry_web.image in site.images else ""
     rows = []
     for name, supported, generation, names in _IMAGES:
@@ -186,7 +191,7 @@ def choice(site: Site) -> Table:
     return Table(pd.DataFrame(rows, columns=columns), "images of registry web UIs", states=("on this site",))
 
 
-def _api_version(site: Site) -> tuple[str, str]:
+def _detect_api_version(site: Site) -> tuple[str, str]:
     """Return the API version of the registry (`1`, `2`, or empty if unknown), and an explanation."""
     try:
         with Registry.of(site) as registry:

@@ -34,7 +34,7 @@ def compare(listing: Listing, registry: Registry) -> CheckOutcome:
 
     An incomplete listing is compared up to its last repository.
     """
-    existing = list(_until_end(listing, registry.repositories()))
+    existing = list(_limit_to_listing(listing, registry.repositories()))
     listed = set(listing.repositories)
     unknown = sorted(listed.difference(existing))[:SHOWN]
     unlisted = (name for name in existing if name not in listed and registry.tags(name, missing_ok=True))
@@ -49,7 +49,7 @@ def compare(listing: Listing, registry: Registry) -> CheckOutcome:
             )
         if not listing.complete:
             text += f"; compared the first {PAGES} pages"
-        return CheckOutcome(True, text, _table([(name, True, True) for name in listing.repositories[:SHOWN]]))
+        return CheckOutcome(True, text, _build_table([(name, True, True) for name in listing.repositories[:SHOWN]]))
     messages = [f"missing in the web UI: {', '.join(missing)}"] if missing else []
     messages += [f"missing in the registry: {', '.join(unknown)}"] if unknown else []
     hint = "run the diagnosis (section 8.3.2)"
@@ -58,15 +58,15 @@ def compare(listing: Listing, registry: Registry) -> CheckOutcome:
     elif listing.complete and len(listed) >= FIRST_PAGE and not unknown:
         messages.append(f"this version lists only the first {FIRST_PAGE}")
         hint = "use a version from 0.1.0 on, which has pages, with `registry_web.variables: url` (section 8.3.1)"
-    return CheckOutcome(False, "; ".join(messages), _table(rows), hint)
+    return CheckOutcome(False, "; ".join(messages), _build_table(rows), hint)
 
 
-def _table(rows: Sequence[tuple[str, bool, bool]]) -> pd.DataFrame:
+def _build_table(rows: Sequence[tuple[str, bool, bool]]) -> pd.DataFrame:
     cells = [(name, *(flag_cell(listed, "✓ listed", "✗ missing") for listed in flags)) for name, *flags in rows]
     return pd.DataFrame(cells, columns=["repository", "registry", "web UI"], dtype=object)
 
 
-def _until_end(listing: Listing, names: Iterable[str]) -> Iterator[str]:
+def _limit_to_listing(listing: Listing, names: Iterable[str]) -> Iterator[str]:
     """Yield `names`; if the listing is incomplete, only up to its last repository."""
     if not listing.complete and not listing.repositories:
         return  # the pages that were read contain only repositories without tags
@@ -79,10 +79,10 @@ def _until_end(listing: Listing, names: Iterable[str]) -> Iterator[str]:
 def queries_registry(site: Site, web_uis: Sequence[ContainerReport], registry: ContainerReport) -> CheckOutcome:
     """Check that each web UI queries the address and port at which the registry is published (8.3.4)."""
     if registry.problem or not any(web_ui.inspected for web_ui in web_uis):
-        failed = [own for own in (registry, *web_uis) if own.problem]
-        text = "; ".join(dict.fromkeys(f"{own.host.name}: {own.problem}" for own in failed))
+        failed = [report for report in (registry, *web_uis) if report.problem]
+        text = "; ".join(dict.fromkeys(f"{report.host.name}: {report.problem}" for report in failed))
         outcome = CheckOutcome(False, text, hint="run section 7.3, then section 8.2", evaluated=False)
-        return outcome.blaming(*(own.host.name for own in failed))
+        return outcome.blaming(*(report.host.name for report in failed))
     rows = list(_compare_addresses(site, web_uis, registry))
     shown = [(*row, f"✗ {fault}" if fault else "✓ the same") for *row, fault in rows]
     table = pd.DataFrame(shown, columns=["web UI on", "queries", "registry at", "state"])
@@ -98,11 +98,11 @@ def _compare_addresses(
     """Yield for each web UI its host, the address that it queries, that of the registry, and its fault, if any."""
     ports = registry.published(site.registry.container_port)
     published = ", ".join(f"{registry.host.address}:{port}" for port in ports) or "not published"
-    for own in web_uis:
-        address = queried_address(own.environment, site.registry_web.variables)
-        queried = "" if own.problem or address is None else f"{address[0]}:{address[1]}"
-        if own.problem:
-            fault = own.problem
+    for report in web_uis:
+        address = queried_address(report.environment, site.registry_web.variables)
+        queried = "" if report.problem or address is None else f"{address[0]}:{address[1]}"
+        if report.problem:
+            fault = report.problem
         elif address is None:
             fault = "its variables contain no valid address"
         elif address[1] not in ports:
@@ -111,4 +111,4 @@ def _compare_addresses(
             fault = f"it queries {address[0]}, the registry is on {registry.host.address}"
         else:
             fault = ""
-        yield own.host.name, queried, published, fault
+        yield report.host.name, queried, published, fault

@@ -1,4 +1,4 @@
-"""Client for the registry web UI: the repositories that it lists, as a browser shows them (document 8.2).
+"""Client for the registry web UI: the repositories that it lists, as a browser shows them (2016 guide, 8.2).
 
 The HTML of hyper/docker-registry-web differs between versions. In all versions a repository is a link whose text is the
 repository's name, and whose path ends with that name, URL-encoded once or twice. Repositories without tags are not
@@ -47,19 +47,19 @@ def web_ui(site: Site, host: HostParameters, timeouts: Timeouts = TIMEOUTS) -> E
 
 
 def read_listing(endpoint: Endpoint, pages: int = PAGES) -> Listing:
-    """Return what the web UI lists on its first `pages` pages. Raises ServiceError if it does not answer."""
+    """Return the repositories on the first `pages` pages of the web UI. Raises ServiceError if it does not answer."""
     path, text = "/", ""
     names: dict[str, None] = {}
     visited = {""}
     for _ in range(pages):
         answer = endpoint.get(path)
         text = text or answer.excerpt()
-        links = list(_links(answer))
+        links = list(_extract_links(answer))
         names |= dict.fromkeys(label for url, label in links if _is_repository(url, label))
-        following = next((url for url, _ in links if _start(url) not in visited), None)
+        following = next((url for url, _ in links if _parse_start_parameter(url) not in visited), None)
         if following is None:
             return Listing(tuple(names), True, text)
-        visited.add(_start(following))
+        visited.add(_parse_start_parameter(following))
         parts = urlsplit(following)
         path = f"{parts.path}?{parts.query}"
     return Listing(tuple(names), False, text)
@@ -85,7 +85,7 @@ class _LinkParser(HTMLParser):
         self._open = self._open and tag != "a"
 
 
-def _links(answer: Answer) -> Iterator[tuple[str, str]]:
+def _extract_links(answer: Answer) -> Iterator[tuple[str, str]]:
     """Yield the URL and text of each link on a page that points to the same host."""
     parser = _LinkParser()
     parser.feed(answer.text)
@@ -104,6 +104,6 @@ def _is_repository(url: str, label: str) -> bool:
         return False
 
 
-def _start(url: str) -> str:
+def _parse_start_parameter(url: str) -> str:
     """Return a link's `start` parameter, the name after which its page begins; empty if it is not a paging link."""
     return parse_qs(urlsplit(url).query).get("start", [""])[-1]

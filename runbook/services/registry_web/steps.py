@@ -1,4 +1,4 @@
-"""Steps for the registry web UI: its image and its container, with the address of the registry (document 8.1, 8.2).
+"""Steps for the registry web UI: its image and its container, with the address of the registry (2016 guide, 8.1, 8.2).
 
 Before 0.1.0 the image reads REGISTRY_HOST, REGISTRY_PORT and READONLY; from then on REGISTRY_URL, REGISTRY_NAME,
 REGISTRY_READONLY, REGISTRY_TRUST_ANY_SSL and REGISTRY_BASIC_AUTH. Without these variables it queries

@@ -234,7 +234,7 @@ def test_the_suitable_image_is_marked(
     monkeypatch: pytest.MonkeyPatch, variables: str, tag: str, marks: list[str]
 ) -> None:
     for version, expected in (("2", marks), ("1", [mark.replace("✓", "✗") for mark in marks]), ("", None)):
-        monkeypatch.setattr(chapter, "_api_version", lambda _, version=version: (version, f"API {version}"))
+        monkeypatch.setattr(chapter, "_detect_api_version", lambda _, version=version: (version, f"API {version}"))
         states = [state[0] for state in chapter.choice(site(variables, tag=tag)).frame["on this site"]]
         assert states == expected if expected else "✓" not in states
 

@@ -105,7 +105,7 @@ NOT_LISTED = KnownCause(
 def listings(cluster: ClusterReading) -> Mapping[str, CheckOutcome | ServiceError]:
     """Return for each host whether its web UI lists what the registry has, or the error if it does not answer.
 
-    While somebody waits, only the first page is compared. Raises SecretError, and the errors of the registry.
+    With `cluster.patience`, only the first page is compared. Raises SecretError, and the errors of the registry.
     """
     timeouts = replace(TIMEOUTS, read=cluster.patience or TIMEOUTS.read)
 
@@ -126,9 +126,9 @@ def listings(cluster: ClusterReading) -> Mapping[str, CheckOutcome | ServiceErro
 
 @host_rule(Area.WEB_UI, "container and list", *CAUSES, *OF_JAVA, OTHER_REGISTRY, VARIABLES_IGNORED, CUT_OFF, NOT_LISTED)
 def lists(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find why a web UI does not list the registry. If the registry is silent, only its container is examined."""
+    """Find why a web UI does not list the registry. If the registry is silent, examine only the web UI's container."""
     site = cluster.site
-    served = _served(site, site.host(host.name))
+    served = _describe_service(site, site.host(host.name))
     if failure(cluster):  # the web UI would wait for it too
         yield from served.not_running(host)
         return
@@ -141,40 +141,42 @@ def lists(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     container = served.container(host)
     assert container is not None  # or it would not run
     served = replace(served, name=container.name)
-    if finding := _wrong_variables(site, served, container) or _cut_off(site, served, host, container):
+    if finding := _find_wrong_variables(site, served, container) or _find_network_fault(site, served, host, container):
         yield finding
     elif isinstance(listing, ServiceError):
         yield from served.explain(host, listing)
     else:
-        yield _not_listed(site, served, container, listing.text, log_since_start(host, container))
+        yield _explain_wrong_listing(site, served, container, listing.text, log_since_start(host, container))
 
 
-def _served(site: Site, host: HostParameters) -> ServedPort:
+def _describe_service(site: Site, host: HostParameters) -> ServedPort:
     settings = site.registry_web
     tag = site.images[settings.image].tag if settings.image in site.images else ""
     return ServedPort("web UI", 8, host, settings.container, tag, settings.port, settings.container_port, "/", OF_JAVA)
 
 
-def _wrong_variables(site: Site, served: ServedPort, container: ContainerDetails) -> Finding | None:
-    present = container.environment
+def _find_wrong_variables(site: Site, served: ServedPort, container: ContainerDetails) -> Finding | None:
+    """Return a finding if the container's variables for reaching the registry differ from the parameters."""
+    environment = container.environment
     wrong = []
     for name, value in variables(site).items():
-        if name not in _ROUTE or present.get(name) == (value.reveal() if isinstance(value, Secret) else value):
+        if name not in _ROUTE or environment.get(name) == (value.reveal() if isinstance(value, Secret) else value):
             continue
-        current, expected = present.get(name, "not set"), value
+        current, expected = environment.get(name, "not set"), value
         if isinstance(value, Secret):
-            current, expected = "another secret" if name in present else "not set", "the secret of the parameters"
+            current, expected = "another secret" if name in environment else "not set", "the secret of the parameters"
         wrong.append(f"{name} is {current}, expected {expected}")
     if not wrong:
         return None
     evidence = "; ".join(wrong)
-    address = queried_address(present, site.registry_web.variables)
+    address = queried_address(environment, site.registry_web.variables)
     if address and address[0] in ("localhost", "127.0.0.1", "::1"):
         evidence += f"; within a container {address[0]} is the container itself"
     return served.finding(OTHER_REGISTRY, evidence)
 
 
-def _cut_off(site: Site, served: ServedPort, host: HostFacts, container: ContainerDetails) -> Finding | None:
+def _find_network_fault(site: Site, served: ServedPort, host: HostFacts, container: ContainerDetails) -> Finding | None:
+    """Return a finding if a request from within the container gets no answer from the registry."""
     if container.inspected.get("NetworkSettings", {}).get("Networks") == {}:  # `explain` names that
         return None
     reply = host.need(HttpReply(*registry_address(site), "/v2/", container.pid))
@@ -188,7 +190,10 @@ def _cut_off(site: Site, served: ServedPort, host: HostFacts, container: Contain
     )
 
 
-def _not_listed(site: Site, served: ServedPort, container: ContainerDetails, text: str, log: list[str]) -> Finding:
+def _explain_wrong_listing(
+    site: Site, served: ServedPort, container: ContainerDetails, text: str, log: list[str]
+) -> Finding:
+    """Return why a web UI lists the wrong repositories: ignored variables, an error of Java, or an unknown cause."""
     image, generation = container.inspected["Config"]["Image"], site.registry_web.variables
     evidence = text + complaint(log)
     if generation_of(image) not in (None, generation) or f"{DEFAULT[0]}:{DEFAULT[1]}" in evidence:
