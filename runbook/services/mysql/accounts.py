@@ -1,4 +1,4 @@
-"""The accounts and roles of a server, except root and its own, as the statements that create them."""
+"""Read, compare and grant the accounts and roles of a server, except root and the server's system accounts."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Privilege(NamedTuple):
         return " ".join(filter(None, (self.name, self.column and f"({self.column})", self.on and f"ON {self.on}")))
 
     def statement(self, account: str) -> str:
-        """Return the grant. Unlike a line of MariaDB's SHOW GRANTS, it sets neither a password nor a limit."""
+        """Return the GRANT statement. Unlike a line of MariaDB's SHOW GRANTS, it sets no password and no limit."""
         text = f"GRANT {self._words} TO {account}"
         return f"{text} WITH ADMIN OPTION" if self.with_admin else text
 
@@ -75,18 +75,18 @@ def read_accounts(console: SqlConsole) -> tuple[Accounts, dict[str, str]]:
 
 
 def lacking_privileges(saved: Sequence[str], present: Sequence[str], items: ItemStates) -> list[Privilege]:
-    """Return what the `saved` lines of an account grant and the `present` ones do not.
+    """Return the privileges that an account's `saved` grants have and its `present` grants lack.
 
     Privileges on tables, columns and routines other than `items` and the server's own are left out as stale.
     """
-    held = set(_privileges(present))
-    known = {_as_granted(item): state for item, state in items.items()}
+    held = set(_parse_privileges(present))
+    known = {_normalise_item(item): state for item, state in items.items()}
     lacking = []
-    for privilege in _privileges(saved):
+    for privilege in _parse_privileges(saved):
         sufficient = {privilege, privilege._replace(column=""), privilege._replace(with_admin=True)}
         if privilege.name != _PASSING_ON:
             sufficient.add(Privilege(_ALL, privilege.on))
-        subject = _subject(privilege.statement("''"))
+        subject = _parse_grant_subject(privilege.statement("''"))
         is_stale = False
         if subject and subject.database not in SYSTEM:
             is_stale = subject not in known or privilege.column.lower() not in known[subject].statement.lower()
@@ -95,8 +95,8 @@ def lacking_privileges(saved: Sequence[str], present: Sequence[str], items: Item
     return lacking
 
 
-def _privileges(lines: Iterable[str]) -> Iterator[Privilege]:
-    """Split the output of SHOW GRANTS. The server merges all grants on one thing into a line."""
+def _parse_privileges(lines: Iterable[str]) -> Iterator[Privilege]:
+    """Yield each single privilege in the output of SHOW GRANTS, which merges all grants on an object into a line."""
     for line in lines:
         if match := _ON_ANYTHING.fullmatch(line):
             subject = match["on"]
@@ -104,7 +104,7 @@ def _privileges(lines: Iterable[str]) -> Iterator[Privilege]:
                 subject = re.sub(rf"{NAME}$", lambda name: name[0].lower(), subject)
             for name, columns in _PRIVILEGE.findall(match["privileges"]):
                 if name != "USAGE":
-                    yield from (Privilege(name, subject, column) for column in _columns(columns) or [""])
+                    yield from (Privilege(name, subject, column) for column in _parse_columns(columns) or [""])
             if f" WITH {_PASSING_ON}" in match["rest"]:
                 yield Privilege(_PASSING_ON, subject)
         elif match := _OF_ROLES.fullmatch(line):
@@ -112,8 +112,8 @@ def _privileges(lines: Iterable[str]) -> Iterator[Privilege]:
                 yield Privilege(role, with_admin=match["rest"].endswith(" WITH ADMIN OPTION"))
 
 
-def _columns(text: str) -> list[str]:
-    """Return quoted names. MySQL 5.7.20 prints them without quotes, even reserved words."""
+def _parse_columns(text: str) -> list[str]:
+    """Return the quoted names in a list of columns. MySQL 5.7.20 prints them without quotes, even reserved words."""
     return re.findall(NAME, text) or [identifier(name) for name in text.split(", ") if name]
 
 
@@ -123,18 +123,18 @@ def grant(console: SqlConsole, grants: Iterable[str], failed: Collection[SqlItem
     A grant on something that does not exist is skipped, unless that is among the items that `failed` to be restored.
     """
     reason = ""
-    for statement in (piece for whole in grants for piece in _by_column(whole)):
+    for statement in (piece for whole in grants for piece in _split_by_column(whole)):
         try:
             console.rows(f"{statement};")
         except SqlFailed as error:
-            is_stale = error.number in _WITHOUT_SUBJECT and not any(_is_on(item, statement) for item in failed)
+            is_stale = error.number in _WITHOUT_SUBJECT and not any(_is_grant_on(item, statement) for item in failed)
             if not (is_stale or statement.startswith(PROXY)):
                 reason = f"a grant failed: {error.reason}"
     return reason
 
 
-def _by_column(statement: str) -> Iterator[str]:
-    """Split a grant on columns, so that a column that was dropped does not cost the other privileges."""
+def _split_by_column(statement: str) -> Iterator[str]:
+    """Yield one grant per privilege and column, so that a dropped column does not make the others fail."""
     match = _ON_ITEM.fullmatch(statement)
     if match is None or "(" not in match["privileges"]:
         yield statement
@@ -143,45 +143,45 @@ def _by_column(statement: str) -> Iterator[str]:
         if not columns:
             yield f"GRANT {privilege}{match['rest']}"
             continue
-        for column in _columns(columns):
+        for column in _parse_columns(columns):
             yield f"GRANT {privilege} ({column}){match['rest']}"
 
 
-def _subject(statement: str) -> SqlItem | None:
-    """Return the table or routine of a grant, as `_as_granted` does."""
+def _parse_grant_subject(statement: str) -> SqlItem | None:
+    """Return the table or routine that a grant is on, normalised; None for any other grant."""
     match = _ON_ITEM.fullmatch(statement)
     if match is None:
         return None
     kind = (match["kind"] or "table").lower()
-    return _as_granted(SqlItem(kind, unquoted(match["database"]), unquoted(match["name"])))
+    return _normalise_item(SqlItem(kind, unquoted(match["database"]), unquoted(match["name"])))
 
 
-def _as_granted(item: SqlItem) -> SqlItem:
-    """Grants do not tell views from tables, and ignore the case in the name of a routine."""
+def _normalise_item(item: SqlItem) -> SqlItem:
+    """Return an item as grants identify it: a view as a table, and a routine with its name in lower case."""
     if item.kind in ("table", "view"):
         return item._replace(kind="table")
     return item._replace(name=item.name.lower())
 
 
-def _is_on(item: SqlItem, statement: str) -> bool:
+def _is_grant_on(item: SqlItem, statement: str) -> bool:
     if item.kind == "account":  # one of MariaDB's roles
         return statement.startswith(f"GRANT {identifier(item.name[1:-1])} TO ")
-    return _subject(statement) == _as_granted(item)
+    return _parse_grant_subject(statement) == _normalise_item(item)
 
 
 def grants_on(routine: SqlItem, accounts: Accounts) -> list[str]:
     """Return the grants on a routine, which the server revokes when it is dropped. It keeps those on other items."""
     if routine.kind not in ("function", "procedure"):
         return []
-    return [statement for _, *grants in accounts.values() for statement in grants if _is_on(routine, statement)]
+    return [statement for _, *grants in accounts.values() for statement in grants if _is_grant_on(routine, statement)]
 
 
 def stale_grants(accounts: Accounts, items: Iterable[SqlItem]) -> list[str]:
-    """Name the grants on tables and routines other than `items` and the server's own."""
-    known = set(map(_as_granted, items))
+    """Return `ACCOUNT on ITEM` for each grant on a table or routine outside `items` and the system databases."""
+    known = set(map(_normalise_item, items))
     return [
         f"{name} on {subject.path}"
         for name, lines in accounts.items()
-        for subject in map(_subject, lines)
+        for subject in map(_parse_grant_subject, lines)
         if subject and subject not in known and subject.database not in SYSTEM
     ]

@@ -51,17 +51,17 @@ def is_logging(console: SqlConsole) -> bool:
 
 
 def read_position(console: SqlConsole) -> LogPosition:
-    """Return the end of the log. It stands still only under a global read lock. Raises SqlFailed."""
+    """Return the current end of the binary log, which is stable only under a global read lock. Raises SqlFailed."""
     [[version]] = console.rows("SELECT VERSION();")
     series = tuple(int(number) for number in version.split(".")[:2])
     statement = "SHOW MASTER STATUS;"
     if series >= (8, 4) and "MariaDB" not in version:
         statement = "SHOW BINARY LOG STATUS;"
     [[file, position, _, _, *gtids]] = console.rows(statement)
-    return LogPosition(file, int(position), "".join(gtids).replace("\n", ""), _server(console))
+    return LogPosition(file, int(position), "".join(gtids).replace("\n", ""), _read_server_uuid(console))
 
 
-def _server(console: SqlConsole) -> str:
+def _read_server_uuid(console: SqlConsole) -> str:
     return "".join(value for _, value in console.rows("SHOW GLOBAL VARIABLES LIKE 'server_uuid';"))
 
 
@@ -82,8 +82,8 @@ def paused_commits(console: SqlConsole) -> Iterator[LogPosition]:
 
 
 def has_position(console: SqlConsole, position: LogPosition) -> bool:
-    """Return whether it is the same server, and lists a log file of that name that reaches the position."""
-    if not is_logging(console) or position.server != _server(console):
+    """Return whether `position` is of this server, and its log file still exists and is at least that long."""
+    if not is_logging(console) or position.server != _read_server_uuid(console):
         return False
     files = console.rows("SHOW BINARY LOGS;")
     return any(name == position.file and int(size) >= position.position for name, size, *_ in files)

@@ -1,4 +1,4 @@
-"""What a server holds, according to its information_schema. Its own databases and what a restore keeps are left out.
+"""List a server's items from information_schema, without system databases and the working data of a restore.
 
 Sources: 'INFORMATION_SCHEMA Tables' of MySQL 5.7 and 8.4, and of MariaDB 10.11.
 """
@@ -71,13 +71,13 @@ _GENERATED = re.compile(r"\b(VIRTUAL|STORED|PERSISTENT|ROW START|ROW END)\b")
 def list_items(console: SqlConsole, expected: Iterable[SqlItem] = ()) -> ItemStates:
     """Return all items, sorted, without their statements and rows. Raises what `SqlConsole.rows` does.
 
-    Those of the `expected` tables that only InnoDB has are listed too, as unreadable.
+    An `expected` table that only InnoDB's dictionary has is listed too, as unreadable.
     """
     console.announce("read MySQL's catalog")
-    conditions = dict.fromkeys(("statistics", "partitions"), _not_federated(console))
+    conditions = dict.fromkeys(("statistics", "partitions"), _exclude_federated(console))
     queries = (
         f"SELECT '{source}', {', '.join(fields)} FROM information_schema.{source}"
-        f" WHERE {_not_system(fields[1])}{conditions.get(source, '')};\n"
+        f" WHERE {_exclude_system(fields[1])}{conditions.get(source, '')};\n"
         for source, fields in _SOURCES.items()
     )
     facts: dict[SqlItem, dict[str, list[list[str]]]] = defaultdict(lambda: defaultdict(list))
@@ -85,29 +85,30 @@ def list_items(console: SqlConsole, expected: Iterable[SqlItem] = ()) -> ItemSta
         if kind in KINDS and not database.startswith((STAGING, UNFINISHED, _FOREIGN)):
             facts[SqlItem(kind, database, name)][source].append(values)
     listed = (item for item in facts if item.kind not in ("table", "view") or "tables" in facts[item])
-    states = {item: _state(item, facts[item]) for item in listed}
+    states = {item: _build_state(item, facts[item]) for item in listed}
     states = {item: state for item, state in states.items() if not state.owner.name.startswith(STAGING)}
     if missing := set(expected) - states.keys():
         states |= {item: ItemState(item, problem=ORPHANED) for item in missing & orphaned_tables(console)}
     return dict(sorted(states.items()))
 
 
-def _not_system(column: str) -> str:
+def _exclude_system(column: str) -> str:
     return f"CAST({column} AS BINARY) NOT IN {SYSTEM}"  # a database may be named `Sys`
 
 
-def _not_federated(console: SqlConsole) -> str:
-    """Return a further condition. In 5.7, a query for indexes fails as a whole if a remote server does not answer."""
+def _exclude_federated(console: SqlConsole) -> str:
+    """Return SQL that excludes FEDERATED tables. In 5.7, one silent remote server fails a whole query for indexes."""
     rows = console.rows(
         "SELECT HEX(table_schema), HEX(table_name) FROM information_schema.tables"
-        f" WHERE engine = 'FEDERATED' AND {_not_system('table_schema')};"
+        f" WHERE engine = 'FEDERATED' AND {_exclude_system('table_schema')};"
     )
     return "".join(
         f" AND NOT (BINARY table_schema = x'{database}' AND BINARY table_name = x'{name}')" for database, name in rows
     )
 
 
-def _state(item: SqlItem, facts: dict[str, list[list[str]]]) -> ItemState:
+def _build_state(item: SqlItem, facts: dict[str, list[list[str]]]) -> ItemState:
+    """Build the state of an item from `facts`, its rows in each table of information_schema."""
     state = ItemState(item, described=digest_of([sorted(facts[source]) for source in _SOURCES]))
     if item.kind == "database":
         state.collation = facts["schemata"][0][0]
@@ -138,7 +139,7 @@ def table_sizes(console: SqlConsole) -> dict[SqlItem, int]:
     """Return the server's estimate of the bytes that each table takes on disk, also of those of a restore."""
     rows = console.rows(
         "SELECT table_schema, table_name, IFNULL(data_length + index_length, 0) FROM information_schema.tables"
-        f" WHERE {_not_system('table_schema')};"
+        f" WHERE {_exclude_system('table_schema')};"
     )
     return {SqlItem("table", database, name): int(size) for database, name, size in rows}
 
@@ -157,7 +158,7 @@ def referring_keys(console: SqlConsole) -> defaultdict[SqlItem, list[ReferringKe
     rows = console.rows(
         "SELECT referenced_table_schema, referenced_table_name, table_schema, table_name, constraint_name, column_name,"
         " referenced_column_name FROM information_schema.key_column_usage"
-        f" WHERE referenced_table_name IS NOT NULL AND {_not_system('table_schema')} ORDER BY ordinal_position;"
+        f" WHERE referenced_table_name IS NOT NULL AND {_exclude_system('table_schema')} ORDER BY ordinal_position;"
     )
     pairs = defaultdict(list)
     for *key, column, referenced in rows:
@@ -172,10 +173,10 @@ def referring_keys(console: SqlConsole) -> defaultdict[SqlItem, list[ReferringKe
 
 
 def never_saved(console: SqlConsole) -> Iterator[str]:
-    """Name what the server has besides the items of `KINDS` and the accounts."""
+    """Yield a message for each object of the server that no backup saves, such as a plugin or an orphaned table."""
     rows = console.rows(
         "SELECT LOWER(routine_type), CONCAT(routine_schema, '.', routine_name) FROM information_schema.routines"
-        f" WHERE routine_type NOT IN ('FUNCTION', 'PROCEDURE') AND {_not_system('routine_schema')};\n"
+        f" WHERE routine_type NOT IN ('FUNCTION', 'PROCEDURE') AND {_exclude_system('routine_schema')};\n"
         "SELECT 'loadable function', name FROM mysql.func;\n"
         "SELECT 'plugin', name FROM mysql.plugin;\n"
         "SELECT 'foreign server', server_name FROM mysql.servers;\n"

@@ -63,13 +63,13 @@ class MySql(ChapterWithApps):
     def prepare_host(self) -> ApplyResult:
         """6.1: prepare the host that holds the data. Raises ApplyFailed, and SecretError before any host is changed."""
         self._show_refused_login()
-        return apply_images(self._data_host, self._preparation(), name="image, data directory, passwords")
+        return apply_images(self._data_host, self._build_preparation_steps(), name="image, data directory, passwords")
 
     @section("6.3", "Prerequisites")
     def check_prerequisites(self) -> CheckResult:
         """6.3, check: memory, port, resources, image, data directory. The deployment itself requires the same."""
         name = f"nothing keeps MySQL from starting on {self._host_name}"
-        return self.check(name, self._prerequisites, deadline=PATIENCE)
+        return self.check(name, self._probe_prerequisites, deadline=PATIENCE)
 
     @section("6.2 definition", "The app")
     def show_definition(self) -> Table:
@@ -88,7 +88,7 @@ class MySql(ChapterWithApps):
         is_prepared = "6.1" in itinerary.called and "6.1" not in itinerary.outside
         if not is_prepared:  # otherwise `prepare_host` has shown it
             self._show_refused_login()
-        step = DeployedMySql(self.site, self._app(), self.hosts(), deadline=deadline)
+        step = DeployedMySql(self.site, self._build_app(), self.hosts(), deadline=deadline)
         return step.run(self.mode, self.hosts().approval)
 
     @section("6.2 passwords", "Exposed passwords")
@@ -108,32 +108,32 @@ class MySql(ChapterWithApps):
     def check_task(self) -> CheckResult:
         """6.4, check: the task is healthy, on the host with the data, in a container that matches the app."""
         claim = f"MySQL runs on {self._host_name}"
-        return self._check_server(claim, lambda: self._unless_left_out(checks.runs(self.hosts()), self._app))
+        return self._check_server(claim, lambda: self._unless_left_out(checks.runs(self.hosts()), self._build_app))
 
     @section("6.4.1", "Clients")
     def check_clients(self) -> CheckResult:
         """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data."""
         return self._check_server(
             "clients here and in the container see the same databases",
-            self._agreement,
+            self._compare_clients,
         )
 
     @section("6.4.1 databases", "show databases")
     def show_databases(self) -> Table:
         """6.4.1: show the databases that each client sees."""
-        return self._of_clients(lambda: tables.databases_table(self._clients()))
+        return self._make_client_table(lambda: tables.databases_table(self._query_clients()))
 
     @section("6.4.1 tables", "show tables")
     def show_tables(self) -> Table:
         """6.4.1: show the tables of the system database and of `mysql.database`, as root sees them."""
-        return self._of_clients(
-            lambda: tables.tables_table(self._from_here(Placement.find(self.site), Account.root(self.site)))
+        return self._make_client_table(
+            lambda: tables.tables_table(self._query_from_here(Placement.find(self.site), Account.root(self.site)))
         )
 
     @section("6.4.2", "External clients")
     def show_client_settings(self) -> Table:
         """6.4.2: show the settings that an external client needs."""
-        return self._of_clients(lambda: tables.connection_table(self.site, Placement.find(self.site)))
+        return self._make_client_table(lambda: tables.connection_table(self.site, Placement.find(self.site)))
 
     @section("6.4 durability", "The data outlives the container")
     def run_crash_drill(self, again: bool = False) -> CheckResult | ApplyResult | Table:
@@ -188,11 +188,11 @@ class MySql(ChapterWithApps):
     def _data_host(self) -> Hosts:
         return self.hosts().only(self._host_name)
 
-    def _app(self) -> App:
+    def _build_app(self) -> App:
         return steps.mysql_app(self.site, steps.slave_hostname(self.site))
 
     def _show_refused_login(self) -> None:
-        """Fail a plan if the precondition of the password files and of the deployment is known not to hold."""
+        """In a plan, show a failed check if the running server refuses the passwords: an apply would stop there."""
         if self.mode is not Mode.PLAN:
             return
         try:
@@ -202,14 +202,14 @@ class MySql(ChapterWithApps):
         if not outcome.holds:
             display(self.check(logins.CLAIM, lambda: outcome))
 
-    def _preparation(self) -> tuple[Step, ...]:
+    def _build_preparation_steps(self) -> tuple[Step, ...]:
         return steps.preparation(self.site, [logins.precondition(self.site)])
 
-    def _prerequisites(self) -> CheckOutcome:
-        """An inherited app may run in a way that the runbook would not start. That matters only for a change."""
+    def _probe_prerequisites(self) -> CheckOutcome:
+        """Check the prerequisites, unless an adopted app exists and stays as it is: they matter only for a start."""
         if self.site.mysql.definition:
             with Marathon.of(self.site) as marathon:
-                current, differences = marathon.compare(self._app())
+                current, differences = marathon.compare(self._build_app())
             if current is not None and (self.mode is Mode.VERIFY or not differences):
                 return CheckOutcome.not_applicable("the app exists, and this run does not start it")
         return Prerequisites.ask(self.hosts()).outcome()
@@ -226,12 +226,12 @@ class MySql(ChapterWithApps):
             return self.check(claim, lambda: CheckOutcome.not_applicable(_SUSPENDED))
         return self.check(claim, probe)
 
-    def _agreement(self) -> CheckOutcome:
+    def _compare_clients(self) -> CheckOutcome:
         if reason := self._why_no_clients():
             return CheckOutcome.not_applicable(reason)
-        return checks.agreement(self.site, self._clients())
+        return checks.agreement(self.site, self._query_clients())
 
-    def _of_clients(self, make: Callable[[], Table]) -> Table:
+    def _make_client_table(self, make: Callable[[], Table]) -> Table:
         if reason := self._why_no_clients():
             return Table(pd.DataFrame({"not available": [reason]}))
         return if_available(self.mode, make)
@@ -240,14 +240,14 @@ class MySql(ChapterWithApps):
     def _schemas(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys([SYSTEM, self.site.mysql.database or SYSTEM]))
 
-    def _clients(self) -> list[ClientAnswer]:
+    def _query_clients(self) -> list[ClientAnswer]:
         """Query the server with each client. Raises NotReady if no task runs."""
         place, root, user = Placement.find(self.site), Account.root(self.site), Account.of_app(self.site)
         here = f"from here{route_note(place.address)}"
         clients: tuple[tuple[str, str, Account, Callable[[Placement, Account], MySqlCatalog]], ...] = (
-            (f"root, {here}", f"PyMySQL, {here}", root, self._from_here),
-            (f"{user.user}, {here}", f"PyMySQL, {here}", user, self._from_here),
-            ("root, in the container", f"docker exec on {place.host}", root, self._in_container),
+            (f"root, {here}", f"PyMySQL, {here}", root, self._query_from_here),
+            (f"{user.user}, {here}", f"PyMySQL, {here}", user, self._query_from_here),
+            ("root, in the container", f"docker exec on {place.host}", root, self._query_in_container),
         )
         answers = []
         for name, way, account, ask in {client[0]: client for client in clients}.values():  # the user may be root
@@ -259,11 +259,12 @@ class MySql(ChapterWithApps):
                 answers.append(ClientAnswer(name, way, account.user, error))
         return answers
 
-    def _from_here(self, place: Placement, account: Account) -> MySqlCatalog:
+    def _query_from_here(self, place: Placement, account: Account) -> MySqlCatalog:
         with place.server(self.site).session(account) as session:
             return session.catalog(*self._schemas)
 
-    def _in_container(self, place: Placement, account: Account) -> MySqlCatalog:
+    def _query_in_container(self, place: Placement, account: Account) -> MySqlCatalog:
+        """Read the catalog with the client in the container of the task at `place`."""
         host = DataHost.ask(self.hosts())
         if host.problem is not None:
             raise host.problem

@@ -1,4 +1,4 @@
-"""Checks of MySQL after its deployment (document 6.4): where it runs, its clients, and data that outlives a container.
+"""Checks of the deployed MySQL (2016 guide, 6.4): where it runs, its clients, and data that outlives a container.
 
 The container must have the options with which Mesos starts it. A slave runs `docker run` with the app's image, memory,
 ports, volumes and parameters, and with the task's sandbox (src/docker/docker.cpp of Mesos 0.28.0, Docker::run). Other
@@ -40,7 +40,7 @@ from runbook.steps.container_drift import unrequested
 from runbook.views.cells import NO_COUNT, TIME, Cell, time_cell
 
 SYSTEM = "mysql"
-"""The server's own database, whose tables the document shows."""
+"""The server's own database, whose tables the 2016 guide shows."""
 
 
 # where it runs
@@ -190,10 +190,11 @@ def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tupl
     if policy != "no" and "restart" not in requested:
         yield "restart", (policy, "no")
     if requested.isdisjoint({"volume", "v"}):
-        yield from _unrequested_volumes(host.get("Binds") or (), app)
+        yield from _find_unrequested_volumes(host.get("Binds") or (), app)
 
 
-def _unrequested_volumes(binds: Sequence[str], app: App) -> Iterator[tuple[str, tuple[str, str]]]:
+def _find_unrequested_volumes(binds: Sequence[str], app: App) -> Iterator[tuple[str, tuple[str, str]]]:
+    """Yield each mount in `binds` that neither the app nor Mesos asks for, with its (actual, expected) value."""
     volumes = {str(volume.get("hostPath")) for volume in volumes_of(app)}
     # Mesos chooses the source of a relative, persistent or external volume.
     chosen = {item.get("containerPath") for item in volumes_of(app) if not item.get("hostPath", "").startswith("/")}
@@ -208,7 +209,7 @@ def _unrequested_volumes(binds: Sequence[str], app: App) -> Iterator[tuple[str, 
 
 @dataclass(frozen=True)
 class ClientAnswer:
-    """What one client saw, or the error that it got. `way`: how it connects."""
+    """The catalog that one client read, or the error that it got. `way`: how the client connects."""
 
     name: str
     way: str
@@ -238,7 +239,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     table = table[list(filter(None, columns))]
     errors = {client.name: client.answer for client in clients if isinstance(client.answer, RunbookError)}
     if errors:
-        return _failed_clients(errors, len(clients), table)
+        return _report_failed_clients(errors, len(clients), table)
     catalogs = [(client, client.answer) for client in clients if isinstance(client.answer, MySqlCatalog)]
     if any(UNFINISHED in catalog.databases for _, catalog in catalogs):
         text = f"MySQL is half restored: a restore has not finished the items in {UNFINISHED}.items"
@@ -264,7 +265,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     )
 
 
-def _failed_clients(errors: Mapping[str, RunbookError], asked: int, table: pd.DataFrame) -> CheckOutcome:
+def _report_failed_clients(errors: Mapping[str, RunbookError], asked: int, table: pd.DataFrame) -> CheckOutcome:
     """Return the outcome for the errors of some clients. It is not evaluated if none of the `asked` got an answer."""
     text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
     hint = next((error.hint for error in errors.values() if error.hint), None)

@@ -68,7 +68,7 @@ class Account:
 
 @dataclass(frozen=True)
 class MySqlCatalog:
-    """What a server shows to a client: its version, its databases, and the tables of the requested databases.
+    """A server's version, databases and the tables of the requested databases, as one client sees them.
 
     Names are in the server's order. Databases that the account may not see are missing.
     """
@@ -93,7 +93,7 @@ class MySqlSession:
 
         Raises LoginRefused, NotFound (a table or database), ConnectionCut, EndpointTimeout or StatementRefused.
         """
-        with _named_errors(self._name), self._connection.cursor() as cursor:
+        with _translate_errors(self._name), self._connection.cursor() as cursor:
             cursor.execute(statement, values or None)
             return list(cursor.fetchall())
 
@@ -101,7 +101,7 @@ class MySqlSession:
         """Return the version, the databases, and the tables of those in `schemas`. Raises what `rows` raises."""
         databases = tuple(name for (name,) in self.rows("SHOW DATABASES"))
         tables = {
-            schema: tuple(name for (name,) in self.rows(f"SHOW TABLES FROM {_identifier(schema)}"))
+            schema: tuple(name for (name,) in self.rows(f"SHOW TABLES FROM {_quote_identifier(schema)}"))
             for schema in schemas
             if schema in databases
         }
@@ -125,24 +125,25 @@ class MySqlServer:
         UnexpectedAnswer if another program does.
         """
         name = f"{self.name} ({self.host}:{self.port}), as {account.user}"
-        with _named_errors(name):
+        with _translate_errors(name):
             try:
-                connection = self._connect(account, database, plain=False)
+                connection = self._open_connection(account, database, plain=False)
             except pymysql.err.OperationalError as error:
                 if not isinstance(getattr(error, "original_exception", None), ssl.SSLError):
                     raise
                 # MySQL 5.7 with yaSSL supports only TLS versions that are disabled today. Even without TLS
                 # the password itself is not sent: the client answers a challenge.
-                connection = self._connect(account, database, plain=True)
+                connection = self._open_connection(account, database, plain=True)
         try:
             yield MySqlSession(connection, name)
         finally:
             if connection.open:
                 connection.close()
 
-    def _connect(
+    def _open_connection(
         self, account: Account, database: str | None, *, plain: bool
     ) -> pymysql.connections.Connection[pymysql.cursors.Cursor]:
+        """Connect and log in, without TLS if `plain`. Raises TimeoutError and the errors of PyMySQL."""
         connection = pymysql.connect(
             host=self.host,
             port=self.port,
@@ -167,7 +168,7 @@ class MySqlServer:
         return connection
 
 
-def _identifier(name: str) -> str:
+def _quote_identifier(name: str) -> str:
     return "`" + name.replace("`", "``") + "`"
 
 
@@ -182,7 +183,7 @@ def exec_script(container: str, port: int, account: Account, schemas: Iterable[s
     passed as the first line of standard input.
     """
     statements = ["SELECT '== version'; SELECT VERSION()", "SELECT '== databases'; SHOW DATABASES"]
-    statements += [f"SELECT '== {schema}'; SHOW TABLES FROM {_identifier(schema)}" for schema in schemas]
+    statements += [f"SELECT '== {schema}'; SHOW TABLES FROM {_quote_identifier(schema)}" for schema in schemas]
     lines = [account.password.reveal(), *(f"{statement};" for statement in statements)]
     return _EXEC.format(
         container=quote(container),
@@ -213,7 +214,7 @@ def read_catalog(output: Output, name: str) -> MySqlCatalog:
     if not output.ok:
         message = output.failure()
         if match := re.search(r"ERROR (\d+) \([0-9A-Z]+\)[^:]*: (.*)", message):
-            raise _error_of(int(match[1]), match[2], name)
+            raise _classify_error(int(match[1]), match[2], name)
         raise UnexpectedAnswer(f"{name}: {message}", "check that the container runs and contains a client")
     parts: dict[str, list[str]] = {}
     for line in output.stdout.splitlines():
@@ -293,10 +294,10 @@ _ERRORS: tuple[tuple[frozenset[int], type[ServiceError], str], ...] = (
 """The named error and the hint for each error number of the server and of its clients."""
 
 
-def _error_of(code: int, message: str, name: str) -> ServiceError:
+def _classify_error(code: int, message: str, name: str) -> ServiceError:
     """Return the named error for an error number of the server or of a client."""
     if code in _UNREACHABLE | _CUT and re.search("timed out|timeout", message, re.IGNORECASE):
-        return _timeout(name)
+        return _build_timeout_error(name)
     text = f"{name}: {message.strip()}" + (f" ({code})" if code else "")
     for codes, kind, hint in _ERRORS:
         if code in codes:
@@ -304,23 +305,23 @@ def _error_of(code: int, message: str, name: str) -> ServiceError:
     return StatementRefused(text, "look the number up in MySQL's error reference")
 
 
-def _timeout(name: str) -> EndpointTimeout:
+def _build_timeout_error(name: str) -> EndpointTimeout:
     hint = "check that the host is up and the port is open in the firewall, then read the container's log"
     return EndpointTimeout(f"{name}: no answer in time", hint)
 
 
 @contextmanager
-def _named_errors(name: str) -> Iterator[None]:
+def _translate_errors(name: str) -> Iterator[None]:
     """Replace the exceptions of PyMySQL with named errors."""
     try:
         yield
     except pymysql.err.MySQLError as error:
         code, message = (*error.args, "", "")[:2]
         if isinstance(getattr(error, "original_exception", None), TimeoutError):
-            raise _timeout(name) from error
-        raise _error_of(code if isinstance(code, int) else 0, str(message or code or error), name) from error
+            raise _build_timeout_error(name) from error
+        raise _classify_error(code if isinstance(code, int) else 0, str(message or code or error), name) from error
     except TimeoutError as error:
-        raise _timeout(name) from error
+        raise _build_timeout_error(name) from error
     except (OSError, EOFError) as error:
         raise ConnectionCut(f"{name}: the connection ended: {error}", _STARTING) from error
     except (AssertionError, LookupError, RuntimeError, ValueError, struct.error) as error:

@@ -74,7 +74,7 @@ def holder_ids(console: SqlConsole, tables: Collection[SqlItem]) -> set[int] | N
 
 
 class ClientNames:
-    """Names connections with their apps. Marathon is asked once; if it does not answer, no app is named."""
+    """Describes connections by user, address and app. Marathon is asked once; if it is silent, no app is named."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
@@ -88,13 +88,16 @@ class ClientNames:
         for (user, address), group in by_origin.items():
             noun = "connection" if len(group) == 1 else "connections"
             text = f"{noun} {first([str(client.id) for client in group], 10)} of {user} from {address}"
-            if apps := self._apps_at(address):
+            if apps := self._describe_address(address):
                 text += f" ({apps})"
             texts.append(text)
         return "; ".join(texts)
 
-    def _apps_at(self, address: str) -> str:
-        """A container beside MySQL's has its own address. Other clients have that of their host, or of the bridge."""
+    def _describe_address(self, address: str) -> str:
+        """Return the host or the apps behind a client's address; empty if they are unknown.
+
+        A container on MySQL's host has its own address. Other clients have that of their host, or of the bridge.
+        """
         if not self._tasks:
             return self._site.names.get(address, "")
         names, server_host = host_names(self._site), data_host(self._site).name
@@ -116,6 +119,7 @@ class ClientNames:
 
     @cached_property
     def _tasks(self) -> list[Any]:
+        """Marathon's tasks; empty if the site has no Marathon, or it cannot be asked."""
         if not self._site.having("marathon"):
             return []
         try:

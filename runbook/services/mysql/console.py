@@ -1,4 +1,4 @@
-"""One session of the `mysql` client in a server's container, which is asked statement after statement.
+"""Run SQL, request by request, in one session of the `mysql` client in a server's container.
 
 The client ends at its first error, so nothing runs after a statement that failed. The next request starts another one.
 The password is the first line of its input.
@@ -84,8 +84,8 @@ class _SentStep(NamedTuple):
     is_one_statement: bool
 
 
-def _end_all(sent: Iterable[_SentStep], done: int, error: SqlFailed | None) -> None:
-    """Record the results of a request whose first `done` steps have succeeded. `error` is that of the next."""
+def _record_results(sent: Iterable[_SentStep], done: int, error: SqlFailed | None) -> None:
+    """Record the results of a request whose first `done` steps have succeeded. `error`: why the next failed."""
     for position, execution, is_one_statement in sent:
         if error is None or position < done:
             execution.end(0)
@@ -115,7 +115,7 @@ class SqlConsole:
     """
 
     is_pinned = False
-    """Set it while the session has locks: if that ends, requests raise StepFailed instead of reconnecting."""
+    """Set it while the session holds locks: if the session ends, requests raise StepFailed instead of reconnecting."""
 
     def __init__(
         self, find: Callable[[], ContainedServer], *, changes: bool = False, whole_requests: bool = False
@@ -152,21 +152,21 @@ class SqlConsole:
         self._dialogue = None
 
     def announce(self, label: str) -> None:
-        """Name the following requests, for progress and errors."""
+        """Set the label under which progress and errors report the following requests."""
         self._label = label
         if self._dialogue is not None:
             self._dialogue.announce(label)
 
     def rows(self, statements: str) -> list[list[str]]:
         """Execute statements, each with its semicolon, and return their rows. NULL is returned as `NULL`."""
-        sent = self._record([statements])
+        sent = self._record_statements([statements])
         try:
             lines = decoded(b"".join(self.output([encoded(statements)]))).split("\n")[:-1]
         except SqlFailed as error:
-            _end_all(sent, 0, error)
+            _record_results(sent, 0, error)
             raise
-        _end_all(sent, 1, None)
-        return [[_unescaped(value) for value in line.split("\t")] for line in lines]
+        _record_results(sent, 1, None)
+        return [[_unescape_value(value) for value in line.split("\t")] for line in lines]
 
     def attempt(self, statements: str) -> str:
         """Execute statements, and return why one failed; empty if none did."""
@@ -178,18 +178,18 @@ class SqlConsole:
 
     def until_failure(self, steps: Sequence[str]) -> tuple[int, SqlFailed | None]:
         """Execute steps that return no rows in one request. Return how many succeeded, and the error of the next."""
-        printed, sent = bytearray(), self._record(steps)
+        printed, sent = bytearray(), self._record_statements(steps)
         done, failure = len(steps), None
         try:
             for chunk in self.output([encoded("".join(f"{step}\nSELECT 1;\n" for step in steps))]):
                 printed += chunk
         except SqlFailed as error:
             done, failure = min(printed.count(b"1"), len(steps) - 1), error
-        _end_all(sent, done, failure)
+        _record_results(sent, done, failure)
         return done, failure
 
-    def _record(self, steps: Sequence[str]) -> list[_SentStep]:
-        """Record the statements of each step that `_RECORDED` matches. A scratch server has no data to change."""
+    def _record_statements(self, steps: Sequence[str]) -> list[_SentStep]:
+        """Add the statements that remove or replace data to the record, except on a scratch server; return them."""
         sent = []
         for position, step in enumerate(steps):
             lines = _RECORDED.findall(_PROGRAM.sub("", step))
@@ -205,12 +205,12 @@ class SqlConsole:
                 message = f"{self.server.session.name}: {self._label}: the session that held the tables has ended"
                 raise StepFailed(message, "check MySQL's log, then run this again")
             patience = RESTART if self._is_lost else 0
-            if problem := poll(self._connect, until=lambda text: not text, seconds=patience, interval=1):
+            if problem := poll(self._open_session, until=lambda text: not text, seconds=patience, interval=1):
                 raise NotReady(problem, "read the diagnosis of chapter 6")
-        yield from self._exchange(statements)
+        yield from self._send_request(statements)
 
-    def _connect(self) -> str:
-        """Log in, and return why that failed; empty if it did not."""
+    def _open_session(self) -> str:
+        """Start the client and log in, after a crash in the new container. Return why that failed; empty on success."""
         try:
             if self._is_lost:
                 self.server = self._find()
@@ -222,7 +222,7 @@ class SqlConsole:
             )
             self._pending = bytearray(b"\n")
             login = f"{self.server.account.password.reveal()}\n{SETTINGS}{_SESSION.format(LOCK_WAIT)}"
-            list(self._exchange([encoded(login)]))
+            list(self._send_request([encoded(login)]))
         except (SqlFailed, NotReady) as error:
             self.raise_if_full()
             if self._is_lost:
@@ -232,14 +232,15 @@ class SqlConsole:
         return ""
 
     def _require_room(self) -> None:
-        """With MyISAM, Aria and the binary log, a write to a full disk does not fail: it waits without a limit."""
+        """Raise HostDiskFull if the data's disk is full: MyISAM, Aria and the binary log would wait for ever."""
         cause = f"{self._label}: MySQL does not answer, and may finish the statement when there is room"
         require_room(self.server.session, [self.server.directory], cause)
 
-    def _exchange(self, statements: Iterable[bytes]) -> Iterator[bytes]:
+    def _send_request(self, statements: Iterable[bytes]) -> Iterator[bytes]:
+        """Send statements to the client, and yield its output. Any exception closes the session."""
         dialogue = self._dialogue
         assert dialogue is not None
-        request = _with_end(statements, f"\nSELECT '{self._marker}.';\n".encode())
+        request = _append_to_last_chunk(statements, f"\nSELECT '{self._marker}.';\n".encode())
         try:
             if self._whole_requests:
                 dialogue.send(
@@ -247,12 +248,13 @@ class SqlConsole:
                 )
             else:
                 all(map(dialogue.send, request))  # if the client has exited, the answer has its error
-            yield from self._answer(dialogue)
+            yield from self._receive_answer(dialogue)
         except BaseException:
             self.close()
             raise
 
-    def _answer(self, dialogue: Dialogue) -> Iterator[bytes]:
+    def _receive_answer(self, dialogue: Dialogue) -> Iterator[bytes]:
+        """Yield the output up to the end marker, and keep the rest in `_pending`. Raises SqlFailed."""
         marker, pending = self._marker.encode(), self._pending
         pending += dialogue.receive()
         del pending[:1]  # the line break after the previous answer
@@ -265,9 +267,10 @@ class SqlConsole:
         answer, _, self._pending = pending.partition(marker + b".")
         yield bytes(answer[:end])
         if len(answer) > end:
-            raise self._failure(mask(answer[end + len(marker) + 1 :].decode(errors="replace")))
+            raise self._handle_failure(mask(answer[end + len(marker) + 1 :].decode(errors="replace")))
 
-    def _failure(self, text: str) -> SqlFailed:
+    def _handle_failure(self, text: str) -> SqlFailed:
+        """Return the client's error as SqlFailed. Set `_is_lost` if the server is gone, `_full` if a disk is full."""
         match = _ERROR.match(text)
         # A server that crashes ends its container, and so the client, which may print nothing.
         number, message = (int(match[1]), match[2]) if match else (LOST[-1], text or "the client has exited")
@@ -281,7 +284,7 @@ class SqlConsole:
         return error
 
 
-def _with_end(chunks: Iterable[bytes], end: bytes) -> Iterator[bytes]:
+def _append_to_last_chunk(chunks: Iterable[bytes], end: bytes) -> Iterator[bytes]:
     """Yield the chunks, the last one joined with `end`: a second small packet would wait for an acknowledgement."""
     held = b""
     for chunk in chunks:
@@ -291,6 +294,6 @@ def _with_end(chunks: Iterable[bytes], end: bytes) -> Iterator[bytes]:
     yield held + end
 
 
-def _unescaped(value: str) -> str:
-    """Return a value that the client printed with `--batch`."""
+def _unescape_value(value: str) -> str:
+    """Undo the escapes in a value that the client printed with `--batch`."""
     return re.sub(r"\\(.)", lambda match: {"n": "\n", "t": "\t", "0": "\0"}.get(match[1], match[1]), value)

@@ -25,7 +25,7 @@ _UPGRADE_FILES = ("mysql_upgrade_history", "mysql_upgrade_info")
 
 
 def facts_of(directory: str) -> list[AnyFact]:
-    """Return the facts with which `of_data` begins."""
+    """Return the facts that `of_data` reads first, so that a caller can load them in advance."""
     texts = (FileText(f"{directory}/{name}") for name in _UPGRADE_FILES)
     return [DirectoryEntries(directory), DirectoryEntries(f"{directory}/#innodb_redo"), *texts]
 

@@ -47,7 +47,7 @@ _TABLE_OPTIONS = "\n) "
 
 
 def read_definition(console: SqlConsole, state: ItemState) -> None:
-    """Fill in the statement of an item and its settings. Call it outside a transaction. Raises SqlFailed."""
+    """Read an item's CREATE statement and settings into `state`. Call it outside a transaction. Raises SqlFailed."""
     item = state.item
     [row] = console.rows(f"USE {identifier(item.database)};\nSHOW CREATE {item.kind.upper()} {item.sql};")
     shown = dict(zip(_SHOWN[item.kind], row[1:], strict=False))
@@ -59,13 +59,13 @@ def read_definition(console: SqlConsole, state: ItemState) -> None:
         define_sequence(state, statement, value)
     elif item.kind == "table" and not state.is_remote:
         console.rows(f"SELECT 1 FROM {item.sql} LIMIT 1;")
-        state.statement = _COLUMN.sub(lambda column: _exact(console, state, column), state.statement)
+        state.statement = _COLUMN.sub(lambda column: _correct_column(console, state, column), state.statement)
 
 
 def hold_definition(console: SqlConsole, table: ItemState) -> bool:
     """Lock a table against DDL until the transaction ends, and return whether it has the definition that was read.
 
-    It reads no row, and so takes no snapshot. The statement gets the current AUTO_INCREMENT counter, because the name
+    It reads no row, and so takes no snapshot. `table.statement` gets the current AUTO_INCREMENT counter: the name
     may have passed to another table of the same definition. Raises SqlFailed.
     """
     name = table.item.sql
@@ -98,7 +98,7 @@ def on_table(trigger: str, table: str) -> str:
 
 
 def define(state: ItemState, statement: str) -> None:
-    """Set the statement of an item from what SHOW CREATE has printed."""
+    """Store the output of SHOW CREATE and its digest in `state`. A table's tablespace or directory is left out."""
     if state.item.kind != "table":
         state.statement = statement
         state.printed = digest_of(statement.strip())
@@ -110,7 +110,7 @@ def define(state: ItemState, statement: str) -> None:
 
 
 def define_sequence(state: ItemState, statement: str, value: str) -> None:
-    """Set the statement of a sequence that continues with `value`."""
+    """Store in `state` the statement that creates a sequence and lets it continue with `value`."""
     define(state, f"{statement};\nDO SETVAL({identifier(state.item.name)}, {value}, 0)")
 
 
@@ -124,16 +124,19 @@ def is_further_on(sequence: ItemState, saved: ItemState) -> bool:
     return int(present["value"]) > int(earlier["value"])
 
 
-def _exact(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
-    """Return the beginning of a column's definition with its real members and default."""
+def _correct_column(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
+    """Return the beginning of a column's definition with its exact members and default.
+
+    The exact values are added to the digest `state.described`, and a failure to read them to `state.uncovered`.
+    """
     members, default = column["members"] or "", column["default"] or ""
     if _has_float_default(column):
-        return column[0].removesuffix(default) + _float_default(console, state, column)
+        return column[0].removesuffix(default) + _read_float_default(console, state, column)
     is_binary = column["type"] in ("binary", "varbinary") and default.strip("'")
     if not (is_binary or "?" in members + default or default.startswith("0x")):
         return column[0]
     try:
-        real_default, *real_members = _real_values(console, state, column)
+        real_default, *real_members = _read_exact_values(console, state, column)
     except SqlFailed as error:
         state.uncovered.append(f"the exact default and members of column {unquoted(column['name'])}: {error.reason}")
         return column[0]
@@ -157,7 +160,8 @@ def _has_float_default(column: re.Match[str]) -> bool:
     return is_float and (column["default"] or "0").strip("'") != "0"
 
 
-def _float_default(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
+def _read_float_default(console: SqlConsole, state: ItemState, column: re.Match[str]) -> str:
+    """Return the exact default of a FLOAT column. Update `state.described`, or `state.uncovered` if it is unknown."""
     name, printed = column["name"], column["default"]
     source = f"(SELECT 1) one LEFT JOIN {state.item.sql} t ON TRUE"
     [[value]] = console.rows(f"SELECT DEFAULT(t.{name}) * 1e0 FROM {source} LIMIT 1;")
@@ -170,8 +174,8 @@ def _float_default(console: SqlConsole, state: ItemState, column: re.Match[str])
     return f"'{value}'"
 
 
-def _real_values(console: SqlConsole, state: ItemState, column: re.Match[str]) -> list[str]:
-    """Return literals for the default of a column and for each of its members."""
+def _read_exact_values(console: SqlConsole, state: ItemState, column: re.Match[str]) -> list[str]:
+    """Return hex literals for a column's default and each of its members, read through a temporary table."""
     name, kind = column["name"], column["type"]
     count = len(re.findall(_TEXT, column["members"] or ""))
     numbers = "".join(f", ({1 << index if kind == 'set' else index + 1})" for index in range(count))

@@ -1,4 +1,4 @@
-"""The step that deploys MySQL (document 6.2). It refuses to start the server without its data."""
+"""The step that deploys MySQL (2016 guide, 6.2). It refuses to start the server without its data."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class DeployedMySql(DeployedApp):
         return change
 
     def transition(self, current: App) -> AppTransition:
-        """Without a volume, the data is in the container: the first volume leaves it behind."""
+        """Return the transition from `current`. An app without a volume relocates: its data stays in the container."""
         return replace(super().transition(current), relocates=not host_data(current))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
@@ -55,10 +55,13 @@ class DeployedMySql(DeployedApp):
         met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, hostname).outcome(), PATIENCE)
         conditions = [met, logins.precondition(self.site), *super().preconditions(client, change)]
         if data_host(self.site).read_only and self.site.improvements.mysql_password_files:
-            conditions.append(Precondition("the read-only host has MySQL's password files", self._has_passwords, 0))
+            conditions.append(
+                Precondition("the read-only host has MySQL's password files", self._check_password_files, 0)
+            )
         return conditions
 
-    def _has_passwords(self) -> CheckOutcome:
+    def _check_password_files(self) -> CheckOutcome:
+        """Check that the host with the data has all of MySQL's password files."""
         host = self.hosts.reading(data_host(self.site).name)
         directory = secrets_directory(self.site)
         for name in password_variables(self.site.mysql):
@@ -69,7 +72,7 @@ class DeployedMySql(DeployedApp):
         return CheckOutcome(True, f"they are in {directory}")
 
     def _gate_creation(self, change: Change) -> Change:
-        """Add the gate `move-app-data` if another directory may have newer data."""
+        """Return `change`, behind the gate `move-app-data` if another directory may have newer data."""
         if self.site.mysql.volume is None:
             return change
         target = DataPlace(data_host(self.site).name, self.site.mysql.volume)

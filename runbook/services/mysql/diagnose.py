@@ -19,7 +19,7 @@ from runbook.site import Site
 from runbook.site.mysql_additions import password_variables
 
 
-def _exposing(site: Site, host: HostFacts) -> Iterator[tuple[str, str]]:
+def _find_exposures(site: Site, host: HostFacts) -> Iterator[tuple[str, str]]:
     """Yield each file and container that shows a current password, with a hint. Raises StepFailed if that is unknown.
 
     It searches the slave's task records (`meta` in its work directory), the runbook's backups, and `docker inspect`.
@@ -43,7 +43,7 @@ def exposed_passwords(hosts: Hosts) -> Findings:
     """Return where a current password is readable on the data host, outside its own file. Raises HostUnreachable."""
     name = data_host(hosts.site).name
     try:
-        places = list(_exposing(hosts.site, hosts.reading(name)))
+        places = list(_find_exposures(hosts.site, hosts.reading(name)))
     except StepFailed as error:
         cause = "the search for readable passwords failed"
         return Findings("exposed passwords", (Finding(name, cause, error.message, error.hint or "", Severity.UNKNOWN),))

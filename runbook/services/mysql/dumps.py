@@ -1,4 +1,4 @@
-"""A server in a container, and the container's own programs.
+"""Find the MySQL server in a container, and run the container's own programs against it.
 
 The password is the first line of the programs' standard input, as in `client.exec_script`.
 
@@ -75,7 +75,7 @@ class ContainedServer:
         return cls(hosts.session(name), container.id, port, Account.root(site), directory=directory)
 
     def ping(self) -> None:
-        """Log in once."""
+        """Log in once, to check that the server answers."""
         list(read_stream(self.session, self.ping_script(), "query MySQL"))
 
     def free_bytes(self, directory: str) -> int:

@@ -92,7 +92,7 @@ class DurabilityTest:
         if mode is Mode.PLAN and self.hosts.targets.include(host):
             self._test_row.foresee(mode)
             self._test_kill.foresee(mode)
-            request = self._request(place) if place else self._request_before_deployment()
+            request = self._build_request_at(place) if place else self._build_request_before_deployment()
             self.hosts.approval.foresee(request.name, request.question, request.evidence)
         skipped(mode, host, STEP, "the test kills the server and runs in mode apply only", routine=True)
 
@@ -101,13 +101,15 @@ class DurabilityTest:
         approval = self.hosts.approval
 
         def find() -> Placement:
-            require([Precondition("MySQL restarts on its data", self._restarts_on_its_data)])
+            require([Precondition("MySQL restarts on its data", self._check_restart_keeps_data)])
             return Placement.find(self._site)
 
         def requests(place: Placement) -> list[GateRequest]:
-            expected = place.host == data_host(self._site).name and self._data() == (self._site.mysql.volume,)
-            request = self._request(place)
-            return [as_reviewed(approval, request, self._request_before_deployment()) if expected else request]
+            expected = place.host == data_host(self._site).name and self._read_data_paths() == (
+                self._site.mysql.volume,
+            )
+            request = self._build_request_at(place)
+            return [as_reviewed(approval, request, self._build_request_before_deployment()) if expected else request]
 
         return approval.agree(Mode.APPLY, find, requests)
 
@@ -144,8 +146,8 @@ class DurabilityTest:
 
         return check(DURABILITY, probe, deadline=RECOVERY, interval=1.0)
 
-    def _restarts_on_its_data(self) -> CheckOutcome:
-        """Check the app as Marathon has it: without a volume or a constraint, the test itself would lose the data."""
+    def _check_restart_keeps_data(self) -> CheckOutcome:
+        """Check that the deployed app has a volume and is tied to its host: otherwise the kill would lose the data."""
         with Marathon.of(self._site) as marathon:
             app = marathon.app(self._site.mysql.app)
         hint = "deploy the app first (section 6.2)"
@@ -155,16 +157,16 @@ class DurabilityTest:
         restart = AppTransition.killing(app, *(task["id"] for task in app["tasks"]))
         return CheckOutcome(not restart.leaves_data, restart.describe(self._site.names), hint=hint, final=True)
 
-    def _data(self) -> tuple[str, ...]:
+    def _read_data_paths(self) -> tuple[str, ...]:
         with Marathon.of(self._site) as marathon:
             return host_data(marathon.app(self._site.mysql.app))
 
-    def _request(self, place: Placement) -> GateRequest:
-        return _request(place.host, place.task, ", ".join(self._data()))
+    def _build_request_at(self, place: Placement) -> GateRequest:
+        return _build_kill_request(place.host, place.task, ", ".join(self._read_data_paths()))
 
-    def _request_before_deployment(self) -> GateRequest:
+    def _build_request_before_deployment(self) -> GateRequest:
         task = f"the task of {app_id(self._site.mysql.app)} after its deployment"
-        return _request(data_host(self._site).name, task, ", ".join(host_data(mysql_app(self._site))))
+        return _build_kill_request(data_host(self._site).name, task, ", ".join(host_data(mysql_app(self._site))))
 
     @property
     def _test_row(self) -> ActiveCheck:
@@ -179,6 +181,6 @@ class DurabilityTest:
         return self.hosts.site
 
 
-def _request(host: str, task: str, data: str) -> GateRequest:
+def _build_kill_request(host: str, task: str, data: str) -> GateRequest:
     question = f"docker kill on {host}: MySQL is unavailable until Marathon has restarted it on its data in {data}"
     return GateRequest(KILL, question, pd.DataFrame([(host, task, data)], columns=["host", "task", "data"]))

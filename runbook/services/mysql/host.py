@@ -75,9 +75,9 @@ class MySqlContainer:
     def status(self) -> str:
         """When the container started, or how and when it ended."""
         if self.running:
-            return f"running since {_seconds(self.started)}"
+            return f"running since {_format_stamp(self.started)}"
         reason = ", out of memory" if self.out_of_memory else ""
-        return f"exited with {self.exit_code}{reason} at {_seconds(self.finished)}"
+        return f"exited with {self.exit_code}{reason} at {_format_stamp(self.finished)}"
 
 
 @dataclass(frozen=True)
@@ -112,7 +112,7 @@ class DataHost:
     def read(cls, site: Site, host: HostFacts) -> DataHost:
         """Read the host, also if no Docker runs on it. Raises FactUnknown and the errors of the connection."""
         volume, tag = site.mysql.volume, site.image(site.mysql.image).tag
-        data = cls._of_directory(host, volume, site.mysql.database) if volume else cls()
+        data = cls._read_directory(host, volume, site.mysql.database) if volume else cls()
         if isinstance(host[AllContainers()], Unknown) and docker_daemon(host) is None:
             return data
         listed = host.value(AllContainers())  # a daemon that runs but does not answer may have containers
@@ -132,7 +132,8 @@ class DataHost:
         )
 
     @classmethod
-    def _of_directory(cls, host: HostFacts, volume: str, database: str | None) -> DataHost:
+    def _read_directory(cls, host: HostFacts, volume: str, database: str | None) -> DataHost:
+        """Return a `DataHost` that describes only the data directory: its state, database and version."""
         host.load([AllContainers(), *data_version.facts_of(volume)])
         entries = host.value(DirectoryEntries(volume))
         directories = [entry.name for entry in entries or () if entry.kind == "directory"]
@@ -157,7 +158,7 @@ class DataHost:
         raise NotFound(f"docker ps shows no container of the task {task}", "wait, or read the slave's log")
 
     def on_directory(self, directory: str) -> tuple[MySqlContainer, ...]:
-        """Return the running containers that have a volume which `shares` a directory of the host."""
+        """Return the running containers with a writable volume that overlaps `directory` (see `shares`)."""
         return tuple(
             container
             for container in self.containers
@@ -175,6 +176,6 @@ def overlap(path: str, other: str) -> bool:
     return PurePosixPath(path).is_relative_to(other) or PurePosixPath(other).is_relative_to(path)
 
 
-def _seconds(stamp: str) -> str:
+def _format_stamp(stamp: str) -> str:
     """Return Docker's time stamp without fractions of a second."""
     return stamp[:19].replace("T", " ")

@@ -1,4 +1,4 @@
-"""What a server holds, item by item, and the SQL that creates each item.
+"""The items of a server (databases, tables, views, stored programs), and the SQL that creates each.
 
 Text is decoded with `surrogateescape`: a routine is kept in the character set of the client that created it.
 """
@@ -127,12 +127,12 @@ class ItemState:
 
     @property
     def without_foreign_keys(self) -> str:
-        """The statement that creates a table without them."""
+        """The statement that creates a table without its foreign keys."""
         return _FOREIGN_KEY.sub("", self.statement)
 
     @property
     def sources(self) -> list[SqlItem]:
-        """What a view selects from, as if all were views."""
+        """The tables and views from which a view selects, each with the kind `view`."""
         matches = _SOURCE.findall(self.statement) if self.item.kind == "view" else []
         return [SqlItem("view", unquoted(database) or self.item.database, unquoted(name)) for database, name in matches]
 
@@ -194,12 +194,12 @@ def unquoted(name: str) -> str:
 
 
 def encoded(text: str) -> bytes:
-    """Return the bytes that the server has printed."""
+    """Encode text as UTF-8, and restore the invalid bytes that `decoded` has preserved."""
     return text.encode(errors="surrogateescape")
 
 
 def decoded(data: bytes) -> str:
-    """Return the text from which `encoded` makes the same bytes."""
+    """Decode UTF-8, and preserve invalid bytes as surrogates, so that `encoded` restores them."""
     return data.decode(errors="surrogateescape")
 
 

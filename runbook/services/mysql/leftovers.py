@@ -1,4 +1,4 @@
-"""What a restore keeps in the server while it runs: staging databases, and the list of the items that it replaces."""
+"""The working data of a restore in the server: staging databases, and the list of the items that it replaces."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class RestoreLeftovers:
 
     @classmethod
     def read(cls, console: SqlConsole) -> RestoreLeftovers:
-        """Ask the server."""
+        """Read the staging databases and the list of unfinished items from the server."""
         databases = [name for (name,) in console.rows("SHOW DATABASES;")]
         has_list = UNFINISHED in databases and console.rows(f"SHOW TABLES FROM {UNFINISHED};")
         rows = console.rows(f"SELECT item FROM {_LIST};") if has_list else []
@@ -31,7 +31,7 @@ class RestoreLeftovers:
 
 
 def staged(table: SqlItem) -> SqlItem:
-    """Return the place into which a table is loaded."""
+    """Return the name of a table in the staging database into which a restore loads it."""
     return table._replace(database=STAGING + digest_of(table.database)[:12])
 
 
@@ -53,7 +53,7 @@ def drop_staging(console: SqlConsole) -> None:
 
 
 def mark_unfinished(console: SqlConsole, items: Collection[SqlItem]) -> None:
-    """List exactly these items as half restored. Without any, remove the mark."""
+    """Replace the server's list of half-restored items with `items`. Without any, drop the list's database."""
     if not items:
         console.rows(SqlItem("database", UNFINISHED).drop)
         return

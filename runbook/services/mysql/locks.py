@@ -30,7 +30,7 @@ _HINT = "stop these clients, or end their connections with KILL ID, which rolls 
 def lock_tables(console: SqlConsole, tables: Collection[SqlItem]) -> None:
     """Lock tables against all other sessions, until the console is closed or unlocks them. Raises SqlFailed."""
     console.announce("lock the tables to restore")
-    request = f"SET wait_timeout = {HOLD_SILENCE}, net_write_timeout = {HOLD_SILENCE};\n{_locking(tables, HOLD_WAIT)}"
+    request = f"SET wait_timeout = {HOLD_SILENCE}, net_write_timeout = {HOLD_SILENCE};\n{_lock_sql(tables, HOLD_WAIT)}"
     for tries_left in reversed(range(_DEADLOCKS)):
         try:
             console.rows(request)
@@ -40,7 +40,8 @@ def lock_tables(console: SqlConsole, tables: Collection[SqlItem]) -> None:
                 raise
 
 
-def _locking(tables: Collection[SqlItem], seconds: int) -> str:
+def _lock_sql(tables: Collection[SqlItem], seconds: int) -> str:
+    """Return the SQL that locks `tables` for writing, and waits up to `seconds` for each lock."""
     if not tables:
         return ""
     # While it logs, MySQL 5.7.20 with GTIDs refuses to lock tables of InnoDB and of MyISAM together (error 1785).
@@ -64,7 +65,7 @@ def try_locks(console: SqlConsole, tables: Collection[SqlItem], names: ClientNam
 
 
 def look_for_locks(console: SqlConsole, tables: Collection[SqlItem], names: ClientNames) -> CheckOutcome:
-    """Like `try_locks`, but only from what the server shows, so that no client has to wait."""
+    """Check from the server's status whether the tables are in use. Takes no lock, so that no client has to wait."""
     clients, ids = connections(console), holder_ids(console, tables)
     if ids is not None:
         if holders := [client for client in clients if client.id in ids]:
@@ -82,22 +83,23 @@ def look_for_locks(console: SqlConsole, tables: Collection[SqlItem], names: Clie
 
 
 def blocked(console: SqlConsole, tables: Collection[SqlItem], names: ClientNames) -> CheckOutcome:
-    """Name the tables that could not be locked or read, and their holders."""
+    """Return a failed outcome that names the busy tables and their holders. Locks each table briefly to find them."""
     console.announce("find the clients that hold the tables")
     busy: list[SqlItem] = []
     for table in sorted(tables):
         try:
-            console.rows(f"{_locking([table], 1)}\nUNLOCK TABLES;")
+            console.rows(f"{_lock_sql([table], 1)}\nUNLOCK TABLES;")
         except SqlFailed as error:
             if error.number in LOCKED:
                 busy.append(table)
         if len(busy) == _NAMED:
             break
     text = f"{', '.join(table.path for table in busy) or 'the tables'} could not be locked"
-    return CheckOutcome(False, f"{text}; {_suspects(console, busy or tables, names)}", hint=_HINT, final=True)
+    return CheckOutcome(False, f"{text}; {_describe_holders(console, busy or tables, names)}", hint=_HINT, final=True)
 
 
-def _suspects(console: SqlConsole, tables: Collection[SqlItem], names: ClientNames) -> str:
+def _describe_holders(console: SqlConsole, tables: Collection[SqlItem], names: ClientNames) -> str:
+    """Describe the clients that hold the tables, or all that might if the server does not record its locks."""
     clients, ids = connections(console), holder_ids(console, tables) or set()
     if holders := [client for client in clients if client.id in ids]:
         return f"held by {names.of(holders)}"

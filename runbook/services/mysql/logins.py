@@ -22,18 +22,18 @@ CLAIM = "no running MySQL refuses the passwords"
 
 
 def precondition(site: Site) -> Precondition:
-    """Return what must hold before the passwords are stored, or the server is restarted."""
+    """Return the precondition for storing the passwords or restarting the server: it must not refuse them."""
     return Precondition(CLAIM, lambda: not_refused(site), PATIENCE)
 
 
 def not_refused(site: Site) -> CheckOutcome:
-    """Log in as root and as `mysql.user`. It also holds if no server works on the data: a deployment may repair that.
+    """Check that root and `mysql.user` can log in. Also holds if no server works: a deployment may repair that.
 
-    Raises ServiceError if Marathon does not answer, or a server that may work.
+    Raises ServiceError if Marathon does not answer, or if a server that may be working does not.
     """
     if not is_published(site.mysql):
         return CheckOutcome(True, "the app publishes no port, so no login was tried")
-    place = _server_of_the_data(site)
+    place = _find_server_on_data(site)
     if place is None:
         return CheckOutcome(
             True, f"no server runs on {site.mysql.volume or data_host(site).name}, so no login was tried"
@@ -55,7 +55,7 @@ def not_refused(site: Site) -> CheckOutcome:
     return CheckOutcome(True, f"root and {site.mysql.user} log in at {place}")
 
 
-def _server_of_the_data(site: Site) -> Placement | None:
+def _find_server_on_data(site: Site) -> Placement | None:
     """Return the server that runs on the data which the parameters name. Other data may have other passwords."""
     with Marathon.of(site) as marathon:
         app = marathon.find(site.mysql.app)

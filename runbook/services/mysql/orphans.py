@@ -23,28 +23,30 @@ def orphaned_tables(console: SqlConsole) -> set[SqlItem]:
     """Return the tables of InnoDB's dictionary that the server does not list. Raises SqlFailed."""
     if not console.rows("SHOW TABLES FROM information_schema LIKE 'INNODB_SYS_TABLES';"):
         return set()
-    stored = _stored_names(console)
+    stored = _read_innodb_names(console)
     listed = console.rows("SELECT table_schema, table_name FROM information_schema.tables;")
-    stored &= _stored_names(console)  # a table that was dropped or renamed meanwhile is no orphan
+    stored &= _read_innodb_names(console)  # a table that was dropped or renamed meanwhile is no orphan
     matches = map(_STORED.fullmatch, stored)
-    tables = {SqlItem("table", _sql_name(match[1]), _sql_name(match[2])) for match in matches if match}
+    tables = {SqlItem("table", _decode_file_name(match[1]), _decode_file_name(match[2])) for match in matches if match}
     return tables - {SqlItem("table", *row) for row in listed}
 
 
 def make_droppable(console: SqlConsole, orphan: SqlItem, model: SqlItem) -> None:
     """Give an orphan a copy of the .frm file of `model`, a table of InnoDB. Raises StepFailed."""
     [[directory]] = console.rows("SELECT @@datadir;")
-    source, target = (f"{directory}{_file_name(item.database)}/{_file_name(item.name)}.frm" for item in (model, orphan))
+    source, target = (
+        f"{directory}{_encode_file_name(item.database)}/{_encode_file_name(item.name)}.frm" for item in (model, orphan)
+    )
     console.server.copy_file(source, target)
 
 
-def _stored_names(console: SqlConsole) -> set[str]:
+def _read_innodb_names(console: SqlConsole) -> set[str]:
     return {name for (name,) in console.rows("SELECT name FROM information_schema.innodb_sys_tables;")}
 
 
-def _sql_name(file_name: str) -> str:
+def _decode_file_name(file_name: str) -> str:
     return re.sub(r"@(....)", lambda match: chr(int(match[1], 16)), file_name)
 
 
-def _file_name(sql_name: str) -> str:
+def _encode_file_name(sql_name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_]", lambda match: f"@{ord(match[0]):04x}", sql_name)

@@ -46,10 +46,10 @@ class DataPlaces:
         own = app_id(site.mysql.app)
         directories = {site.mysql.volume, *(path for app in apps if app["id"] == own for path in directories_of(app))}
         directories |= {path for container in host.of_app(site) for path in container.volumes}
-        answers = hosts.examine(partial(_initialised, directories=sorted(filter(None, directories))))
+        answers = hosts.examine(partial(_find_initialised, directories=sorted(filter(None, directories))))
         places = {place for answer in answers.values() if not isinstance(answer, Unknown) for place in answer}
         names = host_names(site)
-        places -= {place for app in apps if app["id"] != own for place in _owned_by(app, names)}
+        places -= {place for app in apps if app["id"] != own for place in _list_app_places(app, names)}
         return cls(
             tuple(sorted(places)), tuple(name for name, answer in answers.items() if isinstance(answer, Unknown))
         )
@@ -59,7 +59,7 @@ class DataPlaces:
         return [other for other in self.initialised if other != place]
 
 
-def _initialised(host: HostFacts, directories: Iterable[str]) -> list[DataPlace]:
+def _find_initialised(host: HostFacts, directories: Iterable[str]) -> list[DataPlace]:
     marks = host.existing(PathStatus(f"{directory}/mysql") for directory in directories)
     return [DataPlace(host.name, mark.path.removesuffix("/mysql")) for mark in marks if mark.kind == "directory"]
 
@@ -69,6 +69,6 @@ def directories_of(app: App) -> list[str]:
     return [volume.name for volume in data_volumes(app) if volume.storage is Storage.PATH]
 
 
-def _owned_by(app: App, names: Mapping[str, str]) -> Iterator[DataPlace]:
+def _list_app_places(app: App, names: Mapping[str, str]) -> Iterator[DataPlace]:
     if tied_to(app) and (host := names.get(tied_to(app))):
         yield from (DataPlace(host, directory) for directory in directories_of(app))

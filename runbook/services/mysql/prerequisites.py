@@ -1,11 +1,11 @@
-"""What MySQL needs to start (document 6.3), checked by the step that deploys it.
+"""What MySQL needs to start (2016 guide, 6.3), checked by the step that deploys it.
 
-The document warns of too little memory and of a fixed port. Other causes leave a deployment waiting without a message:
+The 2016 guide warns of too little memory and a fixed port. Other causes leave a deployment waiting without a message:
 no slave has enough resources, a port is outside the slaves' ranges, or the slave runs no Docker tasks. Two servers on
 one data directory destroy the data. Problems that are visible in the parameter file alone are refused when the file is
 loaded; they are listed here as well.
 
-Sources: the document's 6.3; offers and flags of Mesos 0.28.0; MySQL's documentation, 'How MySQL Uses Memory'.
+Sources: the 2016 guide's 6.3; offers and flags of Mesos 0.28.0; MySQL's documentation, 'How MySQL Uses Memory'.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _Result = tuple[Severity, str, str]
 """A severity, the state of the prerequisite, and a hint."""
 
 
-def _ok(text: str) -> _Result:
+def _met(text: str) -> _Result:
     return Severity.OK, text, ""
 
 
@@ -61,7 +61,7 @@ class _Unanswered(Exception):
     """A prerequisite cannot be checked because a service does not answer."""
 
 
-def _answer(value: T | None, service: str) -> T:
+def _require_answer(value: T | None, service: str) -> T:
     if value is None:
         raise _Unanswered(service)
     return value
@@ -115,20 +115,20 @@ class Prerequisites:
     def findings(self) -> tuple[Finding, ...]:
         """Return a finding for each prerequisite, with its name as the subject; severity `ok` if it is met."""
         rules = {
-            "memory": self._memory,
-            _PORT: self._port,
-            "one server per directory": self._single_server,
-            "data directory": self._directory,
-            "the data stays": self._data_stays,
-            "version": self._version,
-            "database": self._database,
-            "image": self._image,
-            _SLAVE: self._slave,
-            _CONTAINERIZER: self._containerizer,
-            "how tasks are stopped": self._stop_timeout,
+            "memory": self._check_memory,
+            _PORT: self._check_port,
+            "one server per directory": self._check_single_server,
+            "data directory": self._check_directory,
+            "the data stays": self._check_data_stays,
+            "version": self._check_version,
+            "database": self._check_database,
+            "image": self._check_image,
+            _SLAVE: self._check_slave,
+            _CONTAINERIZER: self._check_containerizer,
+            "how tasks are stopped": self._check_stop_timeout,
         }
         if self.site.mysql.definition:
-            rules = {"definition": self._definition, **rules}
+            rules = {"definition": self._check_definition, **rules}
         if self.site.mysql.volume is None:
             for name in ("one server per directory", "data directory", "the data stays", "version"):
                 del rules[name]
@@ -153,15 +153,16 @@ class Prerequisites:
             for severity in (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING)
         )
         if problems:
-            return self._unmet(problems, table)
+            return self._report_unmet(problems, table)
         if unknown:
-            return self._not_evaluated(unknown, table)
+            return self._report_unknown(unknown, table)
         text = f"nothing keeps it from starting on {self._host_name}"
         if names := ", ".join(finding.subject for finding in warnings):
             text += f"; warnings: {names}"
         return CheckOutcome(True, text, table)
 
-    def _unmet(self, problems: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
+    def _report_unmet(self, problems: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
+        """Return the failed outcome for `problems`. It is final unless all of them are `TEMPORARY`."""
         text = "; ".join(f"{finding.subject}: {finding.cause}" for finding in problems)
         hint = "; ".join(dict.fromkeys(finding.hint for finding in problems))
         final = any(finding.subject not in TEMPORARY for finding in problems)
@@ -174,7 +175,8 @@ class Prerequisites:
             return outcome.blaming(self._host_name)
         return outcome
 
-    def _not_evaluated(self, unknown: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
+    def _report_unknown(self, unknown: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
+        """Return the outcome `not evaluated` for the `unknown` prerequisites, with the reasons and the silent hosts."""
         # An error that covers several instances is long: keep only its beginning, which names the service.
         why = [error.message if len(error.message) < 100 else error.message.partition(": ")[0] for error in self.errors]
         if not why:
@@ -188,22 +190,24 @@ class Prerequisites:
         if self.host.problem:
             return outcome.blaming(self._host_name)
         if [finding.subject for finding in unknown] == ["the data stays"]:
-            return replace(outcome, keeps_hint=True).blaming(*self._silent_hosts())
+            return replace(outcome, keeps_hint=True).blaming(*self._list_silent_data_hosts())
         return outcome
 
     # one method per prerequisite
 
-    def _definition(self) -> _Result:
-        _answer(self.apps, "Marathon")
+    def _check_definition(self) -> _Result:
+        """Check that `mysql.definition` endangers no data, and works with its image."""
+        _require_answer(self.apps, "Marathon")
         refusals = list(restart.dangers(self.site, self._deployed, self._desired, self._hostname))
         if self._data_host.image:
             refusals += restart.unfit_image(self.site, self._desired, self.host.image_config)
         if not refusals:
-            return _ok(f"it starts one server, on {self._host_name}")
+            return _met(f"it starts one server, on {self._host_name}")
         causes, hints = [item.cause for item in refusals], [item.hint for item in refusals]
         return Severity.PROBLEM, "; ".join(causes), "; ".join(hints)
 
-    def _memory(self) -> _Result:
+    def _check_memory(self) -> _Result:
+        """Check that `mysql.mem` lets the server start, and warn below `COMFORTABLE`."""
         mem = f"{self.site.mysql.mem:g} MB"
         is_inherited = self.site.mysql.definition and (self._deployed or {}).get("mem") == self.site.mysql.mem
         if self.site.mysql.mem <= MYSQL_DOES_NOT_START and not is_inherited:
@@ -211,18 +215,19 @@ class Prerequisites:
         if self.site.mysql.mem < COMFORTABLE:
             text = f"{mem}: the server's defaults may need more, and then the kernel kills it (137)"
             return Severity.WARNING, text, "set mysql.mem: 1024"
-        return _ok(mem)
+        return _met(mem)
 
-    def _port(self) -> _Result:
+    def _check_port(self) -> _Result:
+        """Check that the slave offers a fixed `mysql.host_port`, and that it is free. A fixed port gets a warning."""
         port = self.site.mysql.host_port
         if not port:
-            return _ok("any of the slave's ports")
+            return _met("any of the slave's ports")
         hint = "set mysql.host_port: 0"
         if self.site.mysql.instances > 1:
             return Severity.PROBLEM, f"{port} for {self.site.mysql.instances} instances on one host", hint
         slave = next((slave for slave in self._capacity.slaves if slave.active), None)
         if slave is None:
-            return self._no_slave()
+            return self._report_missing_slave()
         offered = slave.resources.ports
         if port not in offered:
             return Severity.PROBLEM, f"{port} is not among the ports that the slave offers: {offered}", hint
@@ -230,7 +235,8 @@ class Prerequisites:
             return Severity.PROBLEM, f"{port} is in use by another task", hint
         return Severity.WARNING, f"{port} is fixed: one instance per host, and Mesos may give it to another task", hint
 
-    def _single_server(self) -> _Result:
+    def _check_single_server(self) -> _Result:
+        """Check that no second instance, other app or unknown container uses the data directory."""
         mysql, own = self.site.mysql, app_id(self.site.mysql.app)
         if mysql.instances > 1:
             return Severity.PROBLEM, f"{mysql.instances} instances on {mysql.volume}", "set mysql.instances: 1"
@@ -249,19 +255,19 @@ class Prerequisites:
                 f"{', '.join(others)} also has {mysql.volume}: on {address}, both would write to one directory",
                 "give one of them a directory of its own",
             )
-        if unknown := self._unknown_containers():
+        if unknown := self._find_unknown_containers():
             names = ", ".join(f"{container.short} ({container.name})" for container in unknown)
             return (
                 Severity.PROBLEM,
                 f"container {names} uses {mysql.volume}, but Marathon does not list it",
                 "find out what it is and which clients it serves, then end it with docker stop -t 300",
             )
-        _answer(self.apps, "Marathon")
+        _require_answer(self.apps, "Marathon")
         if agents := [item.app or item.name for item in self.host.containers if item.running and "/" in item.volumes]:
             return Severity.WARNING, f"{', '.join(agents)} can write to all of the host", "mount / read-only"
-        return _ok(f"nothing else uses {mysql.volume}")
+        return _met(f"nothing else uses {mysql.volume}")
 
-    def _unknown_containers(self) -> list[MySqlContainer]:
+    def _find_unknown_containers(self) -> list[MySqlContainer]:
         """Return the containers on the data directory that Marathon did not start, or whose task it no longer lists."""
         own, known = app_id(self.site.mysql.app), {task.id for task in MarathonApp.of(self._deployed or {}).tasks}
         strangers = [container for container in self._data_host.on_directory(self._volume) if container.app != own]
@@ -270,15 +276,16 @@ class Prerequisites:
         lost = [c for c in self.host.of_app(self.site) if c.running and c.task not in known]
         return strangers + lost
 
-    def _directory(self) -> _Result:
+    def _check_directory(self) -> _Result:
+        """Check that the data directory is absent, is empty, or contains the data of a server."""
         volume = self.site.mysql.volume
         match self._data_host.directory:
             case "absent":
-                return _ok(f"6.1 creates {volume}")
+                return _met(f"6.1 creates {volume}")
             case "empty":
-                return _ok(f"{volume} is empty: the first start writes the parameters' passwords and names to it")
+                return _met(f"{volume} is empty: the first start writes the parameters' passwords and names to it")
             case "initialised":
-                return _ok(f"{volume} contains the data of a server: its passwords and names stay as they are")
+                return _met(f"{volume} contains the data of a server: its passwords and names stay as they are")
             case _:
                 return (
                     Severity.PROBLEM,
@@ -287,12 +294,12 @@ class Prerequisites:
                     f"other than {volume}",
                 )
 
-    def _data_stays(self) -> _Result:
+    def _check_data_stays(self) -> _Result:
         """Check that the server finds its current data, also if its app is suspended, has no task, or was deleted."""
-        _answer(self.apps, "Marathon")
+        _require_answer(self.apps, "Marathon")
         deployed, desired = self._deployed, self._desired
         after = self._desired_place
-        before = _place_of_data(deployed) if deployed else after
+        before = _format_data_place(deployed) if deployed else after
         has_data = self._data_host.directory == "initialised"
         others = ", ".join(map(str, self.places.other_than(DataPlace(self._host_name, self._volume))))
         if not has_data and not before:
@@ -310,7 +317,7 @@ class Prerequisites:
                 "delete the app and rename the old directory",
             )
         settled = deployed is not None and before == after and has_data
-        if not settled and (silent := ", ".join(self._silent_hosts())):
+        if not settled and (silent := ", ".join(self._list_silent_data_hosts())):
             hint = f"start {silent}; if it is lost for good, remove it from the parameters (change_members)"
             return Severity.UNKNOWN, f"unknown: {silent} does not answer, and may have the data", hint
         if before != after:
@@ -319,26 +326,26 @@ class Prerequisites:
         if deployed is None and others:
             return Severity.WARNING, f"the server starts at {after}, but {others} has data too", "compare them first"
         if deployed is None:
-            return _ok("nothing is deployed yet")
+            return _met("nothing is deployed yet")
         old, new = image_of(deployed), image_of(desired)
         if old != new:
             text = f"{new} takes over the data of {old}, and {old} may not be able to read it afterwards"
             return Severity.WARNING, text, "make a backup first (mysqldump --all-databases)"
-        return _ok(f"the app stays at {before}")
+        return _met(f"the app stays at {before}")
 
-    def _version(self) -> _Result:
+    def _check_version(self) -> _Result:
         """Check that the image may start on the data: no downgrade, and no conversion that cannot be undone."""
-        _answer(self.apps, "Marathon")
+        _require_answer(self.apps, "Marathon")
         deployed, desired, host = self._deployed, self._desired, self._data_host
         tag, has_data = image_of(desired), host.directory == "initialised"
-        keeps = deployed and image_of(deployed) == tag and _place_of_data(deployed) == self._desired_place
+        keeps = deployed and image_of(deployed) == tag and _format_data_place(deployed) == self._desired_place
         if keeps and not data_version.are_apart(host.image_release, host.written_by):  # a tag can move
-            return _ok(f"the app keeps {tag}")
+            return _met(f"the app keeps {tag}")
         if refused := data_version.refusal(tag, host.image_release, host.written_by, has_data=has_data):
             return Severity.PROBLEM, refused.cause, refused.hint
-        return _ok(f"{tag} may start on the data of {' '.join(host.written_by)}" if host.written_by else tag)
+        return _met(f"{tag} may start on the data of {' '.join(host.written_by)}" if host.written_by else tag)
 
-    def _silent_hosts(self) -> list[str]:
+    def _list_silent_data_hosts(self) -> list[str]:
         """Return the hosts that gave no answer and may have data: the slaves, and those on which the app last ran."""
         former = set(map(host_names(self.site).get, hosts_of(self._deployed) if self._deployed else []))
         return [
@@ -347,7 +354,8 @@ class Prerequisites:
             if host.name in self.places.silent and ("mesos_slave" in host.roles or host.name in former)
         ]
 
-    def _database(self) -> _Result:
+    def _check_database(self) -> _Result:
+        """Warn if existing data lacks `mysql.database`, which the image then does not create."""
         name = self.site.mysql.database
         if self._data_host.directory == "initialised" and not self.host.database:
             hint = f"after the start: CREATE DATABASE {name}"
@@ -355,34 +363,36 @@ class Prerequisites:
                 hint += f", and GRANT ALL ON {name}.* TO '{user}'@'%'"
             text = f"the data does not contain {name}, and the image creates it only in an empty directory"
             return Severity.WARNING, text, hint
-        return _ok(f"{name} exists" if self.host.database else f"MYSQL_DATABASE={name} creates it")
+        return _met(f"{name} exists" if self.host.database else f"MYSQL_DATABASE={name} creates it")
 
-    def _image(self) -> _Result:
+    def _check_image(self) -> _Result:
         tag = self.site.image(self.site.mysql.image).tag
         if not self._data_host.docker:
             return Severity.UNKNOWN, "unknown: Docker does not answer", "install it with chapter 5"
         if not self.host.image:
             return Severity.PROBLEM, f"{tag} is missing: the slave would try to pull it", "load it with 6.1"
-        return _ok(tag)
+        return _met(tag)
 
-    def _slave(self) -> _Result:
+    def _check_slave(self) -> _Result:
+        """Check that the slave with the data is registered, and has enough free resources for the app."""
         placement = self._capacity.place(self._desired)
         if not placement.slaves:
-            return self._no_slave()
+            return self._report_missing_slave()
         if not placement.best or placement.best.doubts:
             hint = f"request less, or end other tasks on {self._host_name}: the data ties MySQL to it"
             return Severity.PROBLEM, "; ".join(fit.reason for fit in placement.slaves), hint
         free = placement.best.slave.free
         resources = f"{free.cpus:g} CPUs, {free.mem:g} MB and {len(free.ports)} ports free"
-        return _ok(f"{self._host_name} has {resources}")
+        return _met(f"{self._host_name} has {resources}")
 
-    def _containerizer(self) -> _Result:
+    def _check_containerizer(self) -> _Result:
         containerizers = self._flags.get("containerizers", "mesos")
         if not runs_docker(containerizers):
             return Severity.PROBLEM, f"containerizers={containerizers}", "set it to docker,mesos with chapter 5"
-        return _ok(f"containerizers={containerizers}")
+        return _met(f"containerizers={containerizers}")
 
-    def _stop_timeout(self) -> _Result:
+    def _check_stop_timeout(self) -> _Result:
+        """Warn if the slave's `docker_stop_timeout` is zero, so that stopping a task kills the server."""
         timeout = self._flags.get("docker_stop_timeout", "0ns")
         if timeout.startswith("0"):
             return (
@@ -390,7 +400,7 @@ class Prerequisites:
                 f"docker_stop_timeout={timeout}: an upgrade kills the server, and InnoDB recovers at its next start",
                 "add `docker_stop_timeout: 30secs` to mesos.slave.flags, then plan and apply chapter 3",
             )
-        return _ok(f"docker_stop_timeout={timeout}")
+        return _met(f"docker_stop_timeout={timeout}")
 
     # the parts
 
@@ -413,8 +423,8 @@ class Prerequisites:
 
     @property
     def _desired_place(self) -> str:
-        """The place of the data on `mysql.host`. An app that is not tied to it is refused by `_definition`."""
-        return _place_of_data({**self._desired, "constraints": [["hostname", "CLUSTER", self._hostname]]})
+        """The place of the data on `mysql.host`. An app that is not tied to it is refused by `_check_definition`."""
+        return _format_data_place({**self._desired, "constraints": [["hostname", "CLUSTER", self._hostname]]})
 
     @property
     def _deployed(self) -> App | None:
@@ -425,26 +435,26 @@ class Prerequisites:
 
     @property
     def _data_host(self) -> DataHost:
-        return _answer(None if self.host.problem else self.host, self._host_name)
+        return _require_answer(None if self.host.problem else self.host, self._host_name)
 
     @property
     def _flags(self) -> Mapping[str, str]:
-        return _answer(self.flags, f"the slave on {self._host_name}")
+        return _require_answer(self.flags, f"the slave on {self._host_name}")
 
     @property
     def _capacity(self) -> ClusterCapacity:
         """The slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""
-        capacity = _answer(self.slaves, "Mesos' leader").of_host(self._hostname)
+        capacity = _require_answer(self.slaves, "Mesos' leader").of_host(self._hostname)
         if self._deployed:
             capacity.release(MarathonApp.of(self._deployed))
         return capacity
 
-    def _no_slave(self) -> _Result:
+    def _report_missing_slave(self) -> _Result:
         hint = "start the slave with chapter 3, then run this again"
         return Severity.PROBLEM, f"the slave of {self._host_name} is not registered as {self._hostname}", hint
 
 
-def _place_of_data(app: App) -> str:
+def _format_data_place(app: App) -> str:
     """Return the place of an app's data as `SLAVE:VOLUMES`; empty if all data is in its container."""
     data = ":".join(host_data(app))
     return data and f"{','.join(hosts_of(app)) or 'any slave'}:{data}"

@@ -1,4 +1,4 @@
-"""What ties rows together across tables: foreign keys, and the AUTO_INCREMENT counters that hand out their values."""
+"""Read the links between tables: foreign keys, and the AUTO_INCREMENT counters that hand out their values."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def overlaps(app: App) -> bool:
 
 
 def dangers(site: Site, deployed: App | None, desired: App, hostname: str) -> Iterator[Refusal]:
-    """Yield how deploying `desired` could lose data. `hostname`: that of the slave on `mysql.host`."""
+    """Yield a refusal for each way in which deploying `desired` could lose data. `hostname`: the data's slave."""
     volume, tag = data_volume(desired), image_of(desired)
     if deployed and volume is None:
         hint = (
@@ -60,7 +60,7 @@ def dangers(site: Site, deployed: App | None, desired: App, hostname: str) -> It
 
 
 def unfit_image(site: Site, desired: App, config: Mapping[str, Any]) -> Iterator[Refusal]:
-    """Yield why the additions to the definition would not work in an image with this configuration."""
+    """Yield a refusal if the runbook's password files or command would not work in an image with this `config`."""
     own, tag = base(site.mysql), image_of(desired)
     has_files = site.improvements.mysql_password_files
     if has_files and (config.get("User") or "root").partition(":")[0] not in ("root", "0"):

@@ -26,18 +26,25 @@ _PRINTED = re.compile(r"float|double|date|time|datetime|timestamp|inet4|inet6|uu
 
 def row_sum(console: SqlConsole, table: SqlItem, columns: Columns) -> RowSum:
     """Let the server count the rows and sum their hashes. Raises SqlFailed."""
-    values = [(_value(name, kind), kind) for name, kind in columns]
-    terms = ["COUNT(*)", _sum(values)]
+    values = [(_build_value_sql(name, kind), kind) for name, kind in columns]
+    terms = ["COUNT(*)", _build_checksum_sql(values)]
     if documents := [value for value, kind in values if kind == "json"]:
-        terms.append(_sum([(_parsed(value) if kind == "json" else value, kind) for value, kind in values]))
-        changes = (f"{value} <> {_parsed(value)} OR MD5({value}) <> MD5({_parsed(value)})" for value in documents)
+        terms.append(
+            _build_checksum_sql(
+                [(_build_json_cast(value) if kind == "json" else value, kind) for value, kind in values]
+            )
+        )
+        changes = (
+            f"{value} <> {_build_json_cast(value)} OR MD5({value}) <> MD5({_build_json_cast(value)})"
+            for value in documents
+        )
         terms.append(f"IFNULL(SUM({' OR '.join(changes)}), 0)")
     [[count, checksum, *of_json]] = console.rows(f"SELECT {', '.join(terms)} FROM {table.sql} USE INDEX ();")
     reloaded, inexact = of_json or (checksum, "0")
     return RowSum(int(count), checksum, reloaded, int(inexact))
 
 
-def _value(name: str, kind: str) -> str:
+def _build_value_sql(name: str, kind: str) -> str:
     if kind in ("float", "double"):
         return f"{identifier(name)} * 1e0"  # a sum would lose the sign of -0
     if kind in ("enum", "set", "bit"):
@@ -45,11 +52,11 @@ def _value(name: str, kind: str) -> str:
     return identifier(name)
 
 
-def _parsed(value: str) -> str:
+def _build_json_cast(value: str) -> str:
     return f"CAST(CONVERT({value} USING utf8mb4) AS JSON)"
 
 
-def _sum(values: Columns) -> str:
+def _build_checksum_sql(values: Columns) -> str:
     texts = ["''"]
     for value, kind in values:
         function = "CONCAT" if _NUMBER.fullmatch(kind) or _PRINTED.fullmatch(kind) else "MD5"
@@ -70,10 +77,10 @@ class RowDump:
         names = ", ".join(identifier(name) for name, _ in columns)
         self._insert = encoded(f"INSERT INTO {identifier(table.name)} ({names}) VALUES\n")
         # Without an index, the order of the rows does not depend on statistics.
-        self._output = console.output([encoded(f"SELECT {_select_list(columns)} FROM {table.sql} USE INDEX ();")])
+        self._output = console.output([encoded(f"SELECT {_build_select_list(columns)} FROM {table.sql} USE INDEX ();")])
 
     def __iter__(self) -> Iterator[bytes]:
-        for lines in _batches(self._output):
+        for lines in _batch_lines(self._output):
             self.rows += lines.count(b"\n") + 1
             values = lines.replace(b"'", b"\\'").replace(b"NULL\tNULL\t", b"NULL").replace(b"\t", b"'")
             statement = b"".join((self._insert, values.replace(b"\n", b",\n"), b";\n"))
@@ -81,11 +88,12 @@ class RowDump:
             yield statement
 
 
-def _select_list(columns: Columns) -> str:
+def _build_select_list(columns: Columns) -> str:
+    """Return the SELECT list whose tab-separated output `RowDump` turns into the `(…)` of one row."""
     fields: list[str] = []
     between = ["'('"]
     for position, (name, kind) in enumerate(columns):
-        value = _value(name, kind)
+        value = _build_value_sql(name, kind)
         if position:
             between.append("','")
         if _NUMBER.fullmatch(kind):
@@ -98,8 +106,8 @@ def _select_list(columns: Columns) -> str:
     return ", ".join([*fields, f"CONCAT({', '.join([*between, repr(')')])})"])
 
 
-def _batches(chunks: Iterable[bytes]) -> Iterator[bytearray]:
-    """Yield whole lines without the last line break. Where a batch ends does not depend on the chunks."""
+def _batch_lines(chunks: Iterable[bytes]) -> Iterator[bytearray]:
+    """Regroup chunks into batches of whole lines, without the last line break. Chunk sizes do not affect them."""
     pending = bytearray()
     for chunk in chunks:
         start = max(len(pending), _STATEMENT)

@@ -65,7 +65,7 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
         directory = find_data_directory(hosts.reading(host).value(InspectedContainer(NAME)))
         server = ContainedServer(session, NAME, _PORT, Account("root", password), is_scratch=True, directory=directory)
         if problem := poll(
-            partial(_problem, server, hosts, host), until=lambda text: not text, seconds=START_TIMEOUT, interval=1
+            partial(_probe_server, server, hosts, host), until=lambda text: not text, seconds=START_TIMEOUT, interval=1
         ):
             raise NotReady(f"{NAME} does not answer: {problem}", "check the load and the memory of the host")
         free = server.free_bytes(DATA)
@@ -75,7 +75,7 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
         yield server
 
 
-def _problem(server: ContainedServer, hosts: Hosts, name: str) -> str:
+def _probe_server(server: ContainedServer, hosts: Hosts, name: str) -> str:
     """Return why the server does not answer yet; empty if it does. Raises NotReady and HostDiskFull."""
     try:
         server.ping()

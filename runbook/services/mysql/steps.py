@@ -1,14 +1,14 @@
-"""MySQL's app (document 6.2), and the steps that prepare the host for it (6.1).
+"""MySQL's app (2016 guide, 6.2), and the steps that prepare the host for it (6.1).
 
-`mysql.definition` replaces the runbook's own definition. That differs from the document's as follows:
+`mysql.definition` replaces the runbook's own definition. The latter differs from the 2016 guide's as follows:
 
-- `MYSQL_DATABASE`: the image ignores the document's `MYSQL_DB`, so BucketList is missing in the document's own output.
+- `MYSQL_DATABASE`: the image ignores the 2016 guide's `MYSQL_DB`, so BucketList is missing in that guide's output.
 - No passwords in the definition. Marathon's API and web UI show everything under `env`, ZooKeeper stores it, and `ps`
   shows it as an argument of `docker run`, which Mesos keeps running with the container. `--env-file` is no solution:
   `docker inspect` shows the content, and Mesos copies that into its work directory, readable by all (seen with Mesos
   0.28.0).
   The passwords are in files that only root can read, in a directory that the container mounts; the app names them in
-  the image's `MYSQL_..._FILE` variables. Images before 2016-11-21 (the document's 5.7.13) ignore these variables, and
+  the image's `MYSQL_..._FILE` variables. Images before 2016-11-21 (the 2016 guide's 5.7.13) ignore these variables, and
   later ones read the files as the user `mysql`. So the app's command reads them as root, then runs the entrypoint.
 - The data is in a directory of the host, and the app is tied to that host: elsewhere it would start empty.
 - An upgrade ends the old server before it starts the new one: two servers on one directory would destroy it.
@@ -139,10 +139,11 @@ def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[Step
     image = image_step(site, site.mysql.image)
     if not site.mysql.instances:
         return ()
-    return image, *data_steps(site), *_password_steps(site, required)
+    return image, *data_steps(site), *_build_password_steps(site, required)
 
 
-def _password_steps(site: Site, required: Sequence[Precondition]) -> tuple[Step, ...]:
+def _build_password_steps(site: Site, required: Sequence[Precondition]) -> tuple[Step, ...]:
+    """Return the steps that write the password files; none if `mysql_password_files` is off. Raises SecretError."""
     if not site.improvements.mysql_password_files:
         return ()
     passwords = {name: getattr(site.mysql, PASSWORDS[name]) for name in password_variables(site.mysql)}
@@ -196,9 +197,13 @@ class RetiredSecrets(FactStep):
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         site = self.site
-        return () if site is None else (Precondition(f"MySQL does not need {self.path}", lambda: self._unused(site)),)
+        return (
+            ()
+            if site is None
+            else (Precondition(f"MySQL does not need {self.path}", lambda: self._check_unused(site)),)
+        )
 
-    def _unused(self, site: Site) -> CheckOutcome:
+    def _check_unused(self, site: Site) -> CheckOutcome:
         with Marathon.of(site) as marathon:
             parameters = docker_of(marathon.find(site.mysql.app) or {}).get("parameters") or ()
         if any(parameter["value"] == self.path for parameter in parameters):

@@ -341,8 +341,8 @@ def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) ->
 @on_5_7
 def test_table_that_loads_wrongly_keeps_its_database_as_it_is(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """The backup is made to round a FLOAT, as mysqldump does."""
-    select_list = rows._select_list
-    monkeypatch.setattr(rows, "_select_list", lambda columns: select_list(columns).replace(" * 1e0", ""))
+    select_list = rows._build_select_list
+    monkeypatch.setattr(rows, "_build_select_list", lambda columns: select_list(columns).replace(" * 1e0", ""))
     bench.sql("CREATE TABLE `-empty`.t (a INT)", "INSERT INTO `-empty`.t VALUES (1)")
     backup = bench.save()
     bench.sql("USE shop", "UPDATE sale SET price = 2", "UPDATE item SET name = 'new'", "CREATE TABLE later (a INT)")

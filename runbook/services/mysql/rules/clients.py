@@ -57,37 +57,41 @@ _MARIADB_WRITES_UP_TO = 4
 """The highest innodb_force_recovery at which MariaDB 10.11 still writes. MySQL writes at none."""
 
 
-def _as_root(statement: str) -> str:
+def _build_root_command(statement: str) -> str:
     """Return the command that runs a statement with the client and the password that the container has."""
     password = f"${{{{{ROOT_PASSWORD}:-$(cat {SECRETS}/{ROOT_PASSWORD})}}}}"
     client = "$(command -v mysql || command -v mariadb)"
     return f"docker exec {{container}} sh -c 'MYSQL_PWD={password} {client} -u root -e \"{statement}\"'"
 
 
-def _of_client(name: str, cause: str, kind: Kind, source: str = "error messages of mysqld 5.7.20") -> KnownCause:
+def _define_client_cause(
+    name: str, cause: str, kind: Kind, source: str = "error messages of mysqld 5.7.20"
+) -> KnownCause:
     return KnownCause(f"mysql.{name}", cause, hint="{hint}", on_host=LOG, source=source, kind=kind)
 
 
-PASSWORD = _of_client(
+PASSWORD = _define_client_cause(
     "login-refused", "the server refuses the passwords of the parameters", Kind.ROOT, "docker-library/mysql#1009"
 )
 ROOT_REFUSED = replace(PASSWORD, id="mysql.root-refused", kind=Kind.RISK)
 """The app's user can log in, so that this explains no trouble of its clients."""
-NO_DATABASE = _of_client("database-missing", "the database of the parameters is missing", Kind.ROOT)
-REFUSES = _of_client("refuses", "the server refuses the client", Kind.EFFECT)
-CLOSES = _of_client(
+NO_DATABASE = _define_client_cause("database-missing", "the database of the parameters is missing", Kind.ROOT)
+REFUSES = _define_client_cause("refuses", "the server refuses the client", Kind.EFFECT)
+CLOSES = _define_client_cause(
     "closes-connections",
     "the server closes connections: it is starting or stopping",
     Kind.SYMPTOM,
     source="an attempt to connect to the server",
 )
-SILENT = _of_client("silent", "the server does not answer", Kind.SYMPTOM, source="an attempt to connect to the server")
+SILENT = _define_client_cause(
+    "silent", "the server does not answer", Kind.SYMPTOM, source="an attempt to connect to the server"
+)
 FULL = KnownCause(
     "mysql.too-many-connections",
     "the server has no connection left",
     hint="stop the client that leaks connections. The command allows 50 more until the next restart, which takes "
     "memory; it fails if clients with root's privileges have taken the spare connection too",
-    on_host=_as_root("SET GLOBAL max_connections = @@max_connections + 50"),
+    on_host=_build_root_command("SET GLOBAL max_connections = @@max_connections + 50"),
     source="error messages of mysqld 5.7.20",
 )
 NEARLY_FULL = replace(
@@ -95,7 +99,7 @@ NEARLY_FULL = replace(
     id="mysql.many-connections",
     cause="the server has few connections left",
     hint="stop the client that leaks connections, or raise max_connections",
-    on_host=_as_root("SHOW PROCESSLIST"),
+    on_host=_build_root_command("SHOW PROCESSLIST"),
     kind=Kind.RISK,
     severity=Severity.WARNING,
     source="the number of connections, compared with max_connections",
@@ -104,7 +108,7 @@ READ_ONLY = KnownCause(
     "mysql.read-only",
     "the server is read-only",
     hint="allow writes again, unless they were stopped for a migration: two servers that accept writes diverge",
-    on_host=_as_root("SET GLOBAL read_only = 0"),
+    on_host=_build_root_command("SET GLOBAL read_only = 0"),
     source="the server's variable read_only",
 )
 FORCED_RECOVERY = KnownCause(
@@ -127,7 +131,7 @@ LOCKED = KnownCause(
     "a lock keeps clients from writing",
     hint="unless a backup or a restore is running, end the connection that holds it with KILL ID, which rolls its "
     "transaction back",
-    on_host=_as_root("{verb} {operand}"),
+    on_host=_build_root_command("{verb} {operand}"),
     source="the states in the server's process list",
 )
 CAUSES = (
@@ -159,7 +163,7 @@ class ListedClient(NamedTuple):
 
 @dataclass(frozen=True)
 class ServerState:
-    """What logins show. `errors`: of root and of the app's user. `lock`: what keeps clients from writing.
+    """The result of logging in. `errors`: those of root and of the app's user. `lock`: a lock that blocks writes.
 
     `root_refusal`: why only the app's user could log in. Many servers admit root from their own host alone.
     `recovery`: the level of innodb_force_recovery.
@@ -204,15 +208,18 @@ def server_state(cluster: ClusterReading) -> ServerState:
     server = MySqlServer(host.address, port, app_id(site.mysql.app), cluster.patience or ANSWER_TIMEOUT)
     state = ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
     for error in state.errors:
-        if _keeps_out_this_machine(cluster, error, port):
+        if _is_only_this_machine_barred(cluster, error, port):
             note(Area.MYSQL, host.name, error, Obstacle.BARRED)
             raise error
     return state
 
 
-def _keeps_out_this_machine(cluster: ClusterReading, error: ServiceError, port: int) -> bool:
-    """Return whether an error shows no more than that. Firewalls and grants often admit only the hosts of apps."""
-    if failed_tunnel(error) or _has_number(error, ER.HOST_NOT_PRIVILEGED):
+def _is_only_this_machine_barred(cluster: ClusterReading, error: ServiceError, port: int) -> bool:
+    """Return whether an error shows only that this machine is kept out; if it cannot connect, a slave tries.
+
+    Firewalls and grants often admit only the hosts of apps.
+    """
+    if failed_tunnel(error) or _has_error_number(error, ER.HOST_NOT_PRIVILEGED):
         return True
     has_connected = not isinstance(error, EndpointUnreachable) and not isinstance(error.__cause__, TimeoutError)
     if has_connected:
@@ -223,10 +230,10 @@ def _keeps_out_this_machine(cluster: ClusterReading, error: ServiceError, port: 
 
 
 def ask(server: MySqlServer, root: Account, user: Account, database: str | None) -> ServerState:
-    """Return the state of a server. One that is silent is awaited once. Raises nothing."""
+    """Log in as root and as `user`, and return the server's state. A timeout skips the second login. Raises nothing."""
     try:
         with server.session(root) as session:
-            state = _state_of(session)
+            state = _read_server_state(session)
     except LoginRefused as error:
         state = ServerState(root_refusal=error)
     except ServiceError as error:
@@ -238,7 +245,8 @@ def ask(server: MySqlServer, root: Account, user: Account, database: str | None)
         return replace(state, errors=(error,), root_refusal=None)
 
 
-def _state_of(session: MySqlSession) -> ServerState:
+def _read_server_state(session: MySqlSession) -> ServerState:
+    """Query the server's clients, connection limit, locks, read-only mode and recovery level. Writes no data."""
     session.rows("SET lock_wait_timeout = 2")
     ((limit, read_only),) = session.rows("SELECT @@max_connections, @@read_only")
     in_use = {row[:2] for row in session.rows(_IN_USE)}
@@ -287,7 +295,7 @@ def _has_read_lock(session: MySqlSession) -> bool:
     try:
         session.rows(_WOULD_WRITE)
     except StatementRefused as error:  # a server with super_read_only refuses it too
-        return _has_number(error, ER.LOCK_WAIT_TIMEOUT)
+        return _has_error_number(error, ER.LOCK_WAIT_TIMEOUT)
     return False
 
 
@@ -297,12 +305,12 @@ def _is_replica(session: MySqlSession) -> bool:
     return bool(session.rows("SHOW SLAVE STATUS"))
 
 
-def _has_number(error: ServiceError, *numbers: int) -> bool:
+def _has_error_number(error: ServiceError, *numbers: int) -> bool:
     return error.message.endswith(tuple(f"({number})" for number in numbers))
 
 
-def _serving(cluster: ClusterReading) -> MySqlContainer | None:
-    """Return the container of a running task, unless it is paused or suspended: the rules for all apps name that."""
+def _find_serving_container(cluster: ClusterReading) -> MySqlContainer | None:
+    """Return the container of a running task. None if it is paused or suspended, which the rules for apps report."""
     app = deployed(cluster)
     tasks = {task.id for task in app.tasks if task.runs} if app else set()
     if not tasks:
@@ -321,9 +329,9 @@ def serves(cluster: ClusterReading) -> Iterator[Finding]:
     """Find a running server that refuses the accounts of the parameters, is full, read-only or locked."""
     if published_port(cluster) and isinstance(cluster.host(data_host(cluster.site).name)[AllContainers()], Unknown):
         for cause, evidence, values in judge(server_state(cluster)):
-            found = finding(cluster.site, cause, evidence, container="", **values)
-            yield replace(found, command="", command_host="")  # each command names the container
-    container = _serving(cluster)
+            result = finding(cluster.site, cause, evidence, container="", **values)
+            yield replace(result, command="", command_host="")  # each command names the container
+    container = _find_serving_container(cluster)
     if container is None:
         return
     state = server_state(cluster)
@@ -366,7 +374,7 @@ def judge(state: ServerState) -> Iterator[tuple[KnownCause, str, dict[str, objec
 
 def cause_of(error: ServiceError) -> KnownCause:
     """Return the cause for an error that a client got."""
-    if _has_number(error, ER.CON_COUNT_ERROR):
+    if _has_error_number(error, ER.CON_COUNT_ERROR):
         return FULL
     match error:
         case LoginRefused():

@@ -95,7 +95,7 @@ def containers(cluster: ClusterReading) -> list[MySqlContainer]:
 
 
 def finding(site: Site, cause: KnownCause, evidence: str, **values: object) -> Finding:
-    """Return a finding about MySQL's app, which a trouble of the host with the data may explain."""
+    """Return a finding about MySQL's app. It involves the host with the data, whose own findings may explain it."""
     host = data_host(site).name
     values = {"host": host, "directory": site.mysql.volume or DATA, **values}
     return cause.finding(app_id(site.mysql.app), evidence, involves=[host], severity=None, **values)
@@ -103,7 +103,7 @@ def finding(site: Site, cause: KnownCause, evidence: str, **values: object) -> F
 
 @cluster_rule(Area.MYSQL, "ended containers", KILLED, ENDED, *KNOWN, *OF_IMAGES)
 def ended(cluster: ClusterReading) -> Iterator[Finding]:
-    """Find why the newest container ended, unless its successor has lasted longer and Marathon has no complaint.
+    """Find why the last container ended, unless its successor has run long enough or is healthy.
 
     Containers from before the last change of the app's configuration are ignored, since an upgrade ends them.
     """
@@ -191,7 +191,7 @@ def data(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 def _may_write(uid: int, file: HostFile) -> bool:
-    """The groups of the server are not read, so a file that its group may write counts as writable."""
+    """Return whether `uid` may write to a file. Its groups are not read, so a group-writable file counts."""
     if file.uid == uid:
         return uid == 0 or bool(file.mode & 0o200)
     return uid == 0 or bool(file.mode & 0o022)

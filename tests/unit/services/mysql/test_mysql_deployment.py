@@ -108,8 +108,8 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster
         monkeypatch.setattr(DataHost, "ask", lambda hosts: cluster.data_host(hosts.site))
         monkeypatch.setattr(prerequisites, "slaves_of", lambda site: None)
         monkeypatch.setattr(prerequisites, "slave_states", lambda site, hosts: {})
-        for rule in ("_slave", "_containerizer", "_stop_timeout"):
-            monkeypatch.setattr(Prerequisites, rule, lambda self: prerequisites._ok("met"))
+        for rule in ("_check_slave", "_check_containerizer", "_check_stop_timeout"):
+            monkeypatch.setattr(Prerequisites, rule, lambda self: prerequisites._met("met"))
         monkeypatch.setattr(deployment, "PATIENCE", 0.0)
         yield cluster
 
@@ -290,7 +290,7 @@ def test_refused_password_fails_the_plan_and_is_not_stored(
 ) -> None:
     MySqlServer.session.configure_mock(side_effect=LoginRefused("Access denied"))
     chapter = open_chapter(cluster.text(), "plan")
-    files = [step for step in chapter._preparation() if isinstance(step, steps.PasswordFile)]
+    files = [step for step in chapter._build_preparation_steps() if isinstance(step, steps.PasswordFile)]
     assert [claim.probe().holds for file in files for claim in file.preconditions("node1", Change(""))] == [False] * 2
     chapter.deploy_app()
     with pytest.raises(ChapterFailed, match="Access denied"):
