@@ -1,4 +1,4 @@
-"""Docker on the hosts of a site: its package, its daemon and its images (document 5).
+"""Docker on the hosts of a site: its package, its daemon and its images (2016 guide, 5).
 
 Begin with `chapter.DockerHosts`, then read `steps`: the desired state of a host.
 

@@ -45,7 +45,7 @@ _START_SLAVE = f"service {SLAVE} start"
 
 
 class DockerHosts(ChapterWithApps):
-    """Chapter 5: the Docker hosts of a site. On a site without Marathon the document's app is skipped.
+    """Chapter 5: the Docker hosts of a site. On a site without Marathon the 2016 guide's app is skipped.
 
     If the parameters do not declare that app, `apply` proves the claims of 5.3 with a temporary app.
     """
@@ -56,7 +56,7 @@ class DockerHosts(ChapterWithApps):
     areas = tuple(with_needs([Area.SLAVES]))
 
     APP: ClassVar = CLOCK
-    """The document's app (5.3)."""
+    """The 2016 guide's app (5.3)."""
     OWN_APPS = "5.3 own"
     DEPLOYS = "5.3"
     TEMPORARY = temporary.CONTAINER
@@ -187,14 +187,14 @@ class DockerHosts(ChapterWithApps):
 
     @section("5.3", "Run it through Marathon")
     def deploy_app(self) -> ApplyResult | CheckResult:
-        """5.3: deploy the document's app, or the temporary one, and wait until its instances run.
+        """5.3: deploy the 2016 guide's app, or the temporary one, and wait until its instances run.
 
         Raises ApplyFailed, CheckFailed and GateRefused.
         """
         if not self._has_marathon:
             return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
         if self._name != self.APP:
-            return self._prove("Marathon runs a Docker app", self._run_stand_in, also=[temporary.IMAGE_TRIAL])
+            return self._prove("Marathon runs a Docker app", self._start_temporary_app, also=[temporary.IMAGE_TRIAL])
         return DeployedApp(self.site, app_of(self.site, self.APP), gated=True).run(self.mode, self.members.approval)
 
     @section("5.3 running", "Every instance has its container")
@@ -202,29 +202,29 @@ class DockerHosts(ChapterWithApps):
         """5.3, check: the app has all its instances, and each runs in a container on its host."""
         return self._check_app(
             f"every instance of {self._name} runs in a container",
-            lambda: checks.in_containers(self._instances, self._tasks(), self._containers()),
+            lambda: checks.in_containers(self._instances, self._read_tasks(), self._list_containers()),
         )
 
     @section("5.3 ps", "The containers of each host")
     def show_containers(self) -> Table:
         """5.3: show `docker ps` of every host, compared with Marathon's tasks."""
-        return tables.containers_table(self.members, self._tasks_if_known())
+        return tables.containers_table(self.members, self._read_tasks_if_known())
 
     @section("5.3 logs", "Output of the containers")
     def show_logs(self) -> Table:
         """5.3: show the last lines that each container of the app printed."""
-        tasks = self._tasks_if_known()
-        lines = client.logs_frame(self._last_lines(tasks or []))
+        tasks = self._read_tasks_if_known()
+        lines = client.logs_frame(self._read_last_lines(tasks or []))
         unknown = ": unknown, because Marathon does not answer" if tasks is None else ""
         return Table(lines, f"docker logs of {self._name}{unknown}", logs=("last lines",))
 
     @section("5.3 log", "They print the time")
     def check_app_output(self) -> CheckResult:
-        """5.3, check: each container of the app prints the time, as in the document."""
+        """5.3, check: each container of the app prints the time, as in the 2016 guide."""
 
         def probe() -> CheckOutcome:
-            tasks = self._tasks()
-            return checks.print_time(self._instances, self._last_lines(tasks), tasks)
+            tasks = self._read_tasks()
+            return checks.print_time(self._instances, self._read_last_lines(tasks), tasks)
 
         return self._check_app(f"every container of {self._name} prints the time", probe, deadline=45.0)
 
@@ -235,7 +235,7 @@ class DockerHosts(ChapterWithApps):
 
     @section("5.3 findings", "Known failures")
     def show_diagnosis(self) -> Findings:
-        """Look for troubles of the hosts and of Docker. The document has no such section."""
+        """Look for troubles of the hosts and of Docker. The 2016 guide has no such section."""
         return diagnose.explain(self.site, self.members)
 
     # the parts
@@ -246,7 +246,7 @@ class DockerHosts(ChapterWithApps):
 
     @property
     def _name(self) -> str:
-        """The app of 5.3: the document's, or the temporary one."""
+        """The app of 5.3: the 2016 guide's, or the temporary one."""
         return self.APP if demonstrates(self.site, self.APP) or not self._has_marathon else temporary.CONTAINER
 
     @property
@@ -259,7 +259,8 @@ class DockerHosts(ChapterWithApps):
         version = value_in_use(site, "docker.version")
         return [version, distinct_settings(site, "docker"), value_in_use(site, "mesos.slave.containerizers"), images]
 
-    def _run_stand_in(self) -> CheckOutcome:
+    def _start_temporary_app(self) -> CheckOutcome:
+        """Start the temporary app, and keep it in `_temporary`. Not evaluated if no image can run it."""
         if self._image_with_shell is None:
             return CheckOutcome.not_evaluated(NO_IMAGE)
         app = temporary.clock(self.site, self._image_with_shell)
@@ -277,24 +278,26 @@ class DockerHosts(ChapterWithApps):
         tags = (images[key].tag for key in sorted(images, key=lambda key: key == self.site.mysql.image))
         return next((tag for tag in tags if temporary.can_run_clock(slaves.only(host.name), tag)), None)
 
-    def _tasks(self) -> list[MarathonTask]:
+    def _read_tasks(self) -> list[MarathonTask]:
         """Return the app's tasks. Raises ServiceError if Marathon does not answer."""
         return list(map(MarathonTask.of, placed_tasks(self.site, self._name))) if self._has_marathon else []
 
-    def _tasks_if_known(self) -> list[MarathonTask] | None:
+    def _read_tasks_if_known(self) -> list[MarathonTask] | None:
         """Return the app's tasks, or None if Marathon does not answer; in apply mode its error is raised."""
         try:
-            return self._tasks()
+            return self._read_tasks()
         except ServiceError as error:
             record_unavailable(self.mode, error)
             return None
 
-    def _containers(self) -> list[client.ContainerRecord]:
+    def _list_containers(self) -> list[client.ContainerRecord]:
         return client.container_records(self.members.examine(client.containers_on))
 
-    def _last_lines(self, tasks: list[MarathonTask]) -> dict[client.ContainerRecord, str]:
+    def _read_last_lines(self, tasks: list[MarathonTask]) -> dict[client.ContainerRecord, str]:
         ids = {task.id for task in tasks}
-        return client.last_lines(self.members, [container for container in self._containers() if container.task in ids])
+        return client.last_lines(
+            self.members, [container for container in self._list_containers() if container.task in ids]
+        )
 
     def _check_app(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
         """Run a check of the app. On a site without Marathon it does not apply."""
@@ -303,10 +306,10 @@ class DockerHosts(ChapterWithApps):
         if self._name == self.APP:
             app = partial(app_of, self.site, self.APP)
             return self.check(name, lambda: self._unless_left_out(probe(), app), deadline)
-        return self._prove(name, partial(self._probe_stand_in, probe), deadline, also=[temporary.IMAGE_TRIAL])
+        return self._prove(name, partial(self._probe_temporary_app, probe), deadline, also=[temporary.IMAGE_TRIAL])
 
-    def _probe_stand_in(self, probe: Callable[[], CheckOutcome]) -> CheckOutcome:
-        running = self._run_stand_in()
+    def _probe_temporary_app(self, probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+        running = self._start_temporary_app()
         if not running.holds:
             return running
         return probe()

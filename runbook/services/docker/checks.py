@@ -1,11 +1,11 @@
-"""Checks of Docker hosts: recovery after a restart of Docker (document 7.2), and the containers of an app (5.3).
+"""Checks of Docker hosts: recovery after a restart of Docker (2016 guide, 7.2), and the containers of an app (5.3).
 
 When Docker restarts, containers with a restart policy start again. Marathon's Docker tasks end, and Marathon replaces
 them, on the same host or another. Docker on the next host is restarted only after containers and tasks are back, so
 that no app loses the tasks of two hosts at once. If Marathon did not answer before the restart, the number of tasks to
 wait for is unknown: as soon as tasks have ended on one host, the remaining hosts are left alone.
 
-A snapshot knows nothing of a restart by an earlier run. For that, the host itself lists what it awaits (`workload.py`).
+A snapshot does not cover a restart by an earlier run. For that, a file lists the awaited containers (`workload.py`).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from runbook.views.cells import flag_cell
 RETURNING = frozenset({"always", "unless-stopped", UNKNOWN_POLICY})
 """The restart policies with which a running container starts again, or may, after a restart of Docker."""
 TIME = re.compile(r"^\d\d:\d\d:\d\d$", re.MULTILINE)
-"""A line that the document's container prints: it runs `date -u +%T`."""
+"""A line that the 2016 guide's container prints: it runs `date -u +%T`."""
 
 
 # recovery after a restart
@@ -117,23 +117,23 @@ class DockerSnapshot:
         return outcome
 
     def works(self, hosts: Hosts, host: HostParameters) -> CheckOutcome:
-        """Like `recovered`, for a rollback. If Marathon did not answer before, its tasks show nothing about Docker."""
+        """Check that a host has recovered after a rollback. If Marathon was silent before, its tasks are ignored."""
         if not self.tasks.problem:
             return self.recovered(hosts, host)
         now = daemon_states(hosts.only(host.name))[host.name]
-        return DockerSnapshot(self.daemons)._since_snapshot(host, now, MarathonTasks)
+        return DockerSnapshot(self.daemons)._check_against_snapshot(host, now, MarathonTasks)
 
     def compare(self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]) -> CheckOutcome:
-        """Compare the state `now` of a host with this snapshot, and with what the host awaits.
+        """Check the state `now` of a host against this snapshot, and against the host's list of awaited containers.
 
         `ask` queries Marathon, only if its tasks matter.
         """
-        outcome = self._since_snapshot(host, now, ask)
+        outcome = self._check_against_snapshot(host, now, ask)
         if not outcome.holds or now.awaited is None:
             return outcome
         # An app that lacked tasks before this run restarted the host need not have all of them afterwards.
         is_own = self.daemons[host.name].awaited is None and not self.tasks.problem
-        if missing := _still_awaited(now, now.awaited, ask, self.tasks.running if is_own else None):
+        if missing := _describe_missing_workload(now, now.awaited, ask, self.tasks.running if is_own else None):
             hint = (
                 f"see `docker ps -a` and `docker logs` on {host.name}, and Marathon's deployments; "
                 f"if this is intended, remove {AWAITED} there"
@@ -141,7 +141,10 @@ class DockerSnapshot:
             return CheckOutcome(False, f"since Docker was restarted on {host.name}, {missing}", hint=hint)
         return outcome
 
-    def _since_snapshot(self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]) -> CheckOutcome:
+    def _check_against_snapshot(
+        self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]
+    ) -> CheckOutcome:
+        """Check that Docker answers and, if it was restarted since the snapshot, that containers and tasks are back."""
         before = self.daemons[host.name]
         if now.pid is None or not now.version:
             text = f"Docker on {host.name} does not answer{now.problem and f': {now.problem}'}"
@@ -162,9 +165,9 @@ class DockerSnapshot:
             return CheckOutcome(False, f"{text}: {why}", hint=hint, final=True)
         if not self.tasks.running:
             return CheckOutcome(True, f"Docker on {host.name} answers and runs {plural(len(names), 'container')}")
-        return self._tasks_replaced(host, ask())
+        return self._check_tasks_replaced(host, ask())
 
-    def _tasks_replaced(self, host: HostParameters, tasks: MarathonTasks) -> CheckOutcome:
+    def _check_tasks_replaced(self, host: HostParameters, tasks: MarathonTasks) -> CheckOutcome:
         """Check that Marathon runs as many `tasks` as before, without those that the restart on `host` ended."""
         if tasks.problem:
             return CheckOutcome(False, f"Marathon does not answer: {tasks.problem}")
@@ -177,30 +180,30 @@ class DockerSnapshot:
         return CheckOutcome(True, f"Docker on {host.name} answers, and Marathon runs {running}, no fewer than before")
 
 
-def _still_awaited(
+def _describe_missing_workload(
     now: DaemonState,
     awaited: Awaited,
     ask: Callable[[], MarathonTasks],
     counts: Mapping[str, int] | None,
 ) -> str:
-    """Describe what has not come back on a host; empty if everything has.
+    """Describe the `awaited` containers and tasks that have not come back on a host; empty if all have.
 
     An app that lost a task there must run as many as in `counts`, or, if that is None, all its instances.
     """
     running = {container.name for container in now.containers}
     returning = (container for container in awaited.containers if container.restart in RETURNING)
-    if missing := sorted({str(own) for own in returning if own.name not in running - now.unsteady}):
+    if missing := sorted({str(entry) for entry in returning if entry.name not in running - now.unsteady}):
         return f"{', '.join(missing)} did not come back"
     ended = [container for container in awaited.containers if container.app and container.name not in running]
     if not ended and not awaited.incomplete:
         return ""
-    return _unreplaced(ended, ask(), counts, incomplete=awaited.incomplete)
+    return _describe_unreplaced_tasks(ended, ask(), counts, incomplete=awaited.incomplete)
 
 
-def _unreplaced(
+def _describe_unreplaced_tasks(
     ended: Sequence[RunningContainer], tasks: MarathonTasks, counts: Mapping[str, int] | None, *, incomplete: bool
 ) -> str:
-    """Describe what Marathon lacks after these tasks have ended. `incomplete`: those of any app may have too."""
+    """Describe the `ended` tasks that Marathon has not replaced; empty if none. `incomplete`: check every app."""
     if tasks.problem:
         return f"it is unknown whether its tasks were replaced: Marathon does not answer: {tasks.problem}"
     listed = frozenset[str]().union(*tasks.at.values())
@@ -218,8 +221,8 @@ def _unreplaced(
 
 def in_containers(instances: int, tasks: Sequence[MarathonTask], containers: Sequence[ContainerRecord]) -> CheckOutcome:
     """Check that an app has `instances` running `tasks` (`placed_tasks`), each in a container on the task's host."""
-    found = {(container.task, container.host) for container in containers}
-    lost = [task for task in tasks if (task.id, task.host) not in found]
+    placed = {(container.task, container.host) for container in containers}
+    lost = [task for task in tasks if (task.id, task.host) not in placed]
     up = sum(task.state in ("running", "healthy") for task in tasks if task not in lost)
     text = f"{up} of {instances} run in containers, on {plural(len({task.host for task in tasks}), 'host')}"
     if lost:

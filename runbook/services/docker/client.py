@@ -1,6 +1,6 @@
 """The state of Docker on each host: its daemon, its containers and their logs.
 
-Mesos names its containers mesos-SLAVE_ID.CONTAINER_ID, as the document's `docker ps` shows (5.3). The id of a
+Mesos names its containers mesos-SLAVE_ID.CONTAINER_ID, as the 2016 guide's `docker ps` shows (5.3). The id of a
 container's Marathon task is in its variable MESOS_TASK_ID.
 
 Sources: `docker info`, `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, 'Task Environment
@@ -84,11 +84,12 @@ class DaemonState:
         if unit.active not in ("active", "reloading"):
             return state
         try:
-            return state._with_answers(host)
+            return state._with_engine_state(host)
         except FactUnknown as error:
             return replace(state, problem=error.cause)
 
-    def _with_answers(self, host: HostFacts) -> Self:
+    def _with_engine_state(self, host: HostFacts) -> Self:
+        """Return a copy with the version, live-restore and containers that Docker reports. Raises FactUnknown."""
         host.load([DockerInfo(), RunningContainers(), Clock()])
         report = host.need(DockerInfo())
         if reported := report.values.get("Live Restore Enabled"):  # daemon.json may have changed since dockerd read it
@@ -155,7 +156,7 @@ class EngineInfo:
 
     @classmethod
     def of(cls, answer: FactAnswer[DockerReport]) -> EngineInfo:
-        """Describe the answer to `DockerInfo`."""
+        """Build the engine's description from the answer to `DockerInfo`."""
         if not isinstance(answer, Found):
             return cls(problem=problem_of(answer))
         fields, warnings = answer.value.values, list(answer.value.warnings)
@@ -239,7 +240,7 @@ def containers_frame(records: Sequence[ContainerRecord]) -> pd.DataFrame:
 
 
 def problems(answers: Mapping[str, HostContainers | Missing | Unknown]) -> dict[str, str]:
-    """Return for each host whose containers could not be listed why that is."""
+    """Return the reason for each host whose containers could not be listed."""
     return {host: problem_of(answer) for host, answer in answers.items() if not isinstance(answer, Mapping)}
 
 

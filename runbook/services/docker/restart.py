@@ -1,4 +1,4 @@
-"""What a restart of Docker activates, and what it loses.
+"""Compare the running Docker with its next start, to refuse or gate a restart that would change its settings.
 
 Source: dockerd's reference.
 """
@@ -75,7 +75,7 @@ class DockerRestart:
             return None
         given = dict(self.next_options)
         if "--config-file" not in given:
-            given = dict(_of_file(self.settings.content)) | given
+            given = dict(_convert_to_options(self.settings.content)) | given
         value = given.get(option)
         return None if value is None or UNKNOWN in value else value
 
@@ -95,14 +95,14 @@ class DockerRestart:
         process, start = self.launch.process, self.launch.next_start
         if process is None or start is None or not self.is_read or UNKNOWN in "".join(start.arguments):
             return None
-        if sorted(_options(process.arguments)) == sorted(self.next_options):
+        if sorted(_parse_options(process.arguments)) == sorted(self.next_options):
             return None
-        return _command(process.arguments), _command(start.arguments)
+        return _format_arguments(process.arguments), _format_arguments(start.arguments)
 
     def guarded(self, change: Change, given_up: Callable[[str], bool] = lambda entry: False) -> Change:
         """Return a change that restarts Docker, behind a gate if it activates settings that others wrote.
 
-        `given_up` tells the insecure registries that the caller removes on purpose. Raises StepFailed if Docker would
+        `given_up` is true for insecure registries that the caller removes on purpose. Raises StepFailed if Docker would
         lose a setting, get another storage or bridge, or cannot be read.
         """
         if change.after_crash:
@@ -112,7 +112,7 @@ class DockerRestart:
         change = with_reported_settings(self.settings, change)
         if "restart" in change.actions:
             change = add_cost_gates(change, settings_to_activate(self.host, self.declared or {}))
-        if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
+        if gained := [option for option in self._find_gained_options() if option[0] != "--insecure-registry"]:
             return change.with_gate(
                 ACTIVATE, f"the restart activates {describe_options(gained)}, which the runbook did not set"
             )
@@ -123,6 +123,7 @@ class DockerRestart:
         self.guarded(Change("restart", actions=("restart",)))
 
     def _refuse_obstacles(self, given_up: Callable[[str], bool]) -> None:
+        """Raise StepFailed if a restart has any of the harmful effects that `obstacles` lists."""
         if obstacles := self.obstacles(given_up):
             place = self.launch.next_start.place if self.launch.next_start else "its unit"
             raise StepFailed(
@@ -139,22 +140,22 @@ class DockerRestart:
             )
 
     def obstacles(self, given_up: Callable[[str], bool] = lambda entry: False) -> list[str]:
-        """Return what a restart must not do, but would. Raises StepFailed if the running Docker cannot be read."""
+        """Return a text for each harmful effect of a restart. Raises StepFailed if Docker cannot be read."""
         self.launch.require_known()
         process = self.launch.process
         if process is None or not self.is_read:
             raise StepFailed("could not read the command line of Docker", "check the host, then run this again")
         if process.unit != QUERY.unit:
             return [f"start beside process {process.pid}, which docker.service did not start"]
-        dropped = self._dropped(given_up)
+        dropped = self._find_dropped_options(given_up)
         lost = self.launch.lost(VARIABLES, options=False)
         if dropped:
             lost.append(describe_options(dropped))
-        vital = [option for option in self._gained() if _is_vital(option)]
+        vital = [option for option in self._find_gained_options() if _is_vital(option)]
         obstacles = [f"lose {', '.join(lost)}"] if lost else []
         if vital:
             obstacles.append(f"switch to {describe_options(vital)}")
-        twice = dict(self.next_options).keys() & dict(_of_file(self.settings.content)).keys()
+        twice = dict(self.next_options).keys() & dict(_convert_to_options(self.settings.content)).keys()
         if names := sorted(name for name in twice if name != "--insecure-registry"):  # chapter 7 repairs that one
             obstacles.append(f"fail, because both its command and {SETTINGS} set {', '.join(names)}")
         return obstacles
@@ -167,7 +168,7 @@ class DockerRestart:
             return
         options = dict(self.next_options)
         if process is not None and (not start.complete or UNKNOWN in "".join(start.arguments)):
-            options |= _options(process.arguments)
+            options |= _parse_options(process.arguments)
         if other := options.get("--config-file"):
             message = f"{start.place} starts Docker with --config-file={other}, and the runbook writes {SETTINGS}"
             raise StepFailed(message, "remove that option, or the `settings` of this host")
@@ -176,43 +177,48 @@ class DockerRestart:
             raise StepFailed(message, "remove the option there, or the key from `settings`")
 
     def rewriting(self, drop_in: str, change: Change, given_up: Callable[[str], bool]) -> Change:
-        """Like `guarded`, if `drop_in` is first made to repeat the unit's command, which may have been edited since."""
+        """Return `guarded(change)` for a restart before which `drop_in` is rewritten from the unit's current command.
+
+        The unit may have been edited: lost options add a gate, and vital differences raise StepFailed.
+        """
         change = self.guarded(change, given_up)
         if change.after_crash or drop_in not in self.launch.unit_files:
             return change
         bare = DockerRestart(self.host, replace(QUERY, without=drop_in).read(self.host))
         bare.launch.require_known()
-        dropped = bare._dropped(given_up)
-        if vital := [option for option in (*dropped, *bare._gained()) if _is_vital(option)]:
+        dropped = bare._find_dropped_options(given_up)
+        if vital := [option for option in (*dropped, *bare._find_gained_options()) if _is_vital(option)]:
             raise StepFailed(
                 f"Docker is not restarted: its process and its unit differ in {describe_options(vital)}",
                 f"correct the unit; or drain the host, remove {drop_in}, and restart Docker by hand",
             )
         return change.with_gate(DROP, f"the unit no longer has {describe_options(dropped)}") if dropped else change
 
-    def _dropped(self, given_up: Callable[[str], bool]) -> list[DaemonOption]:
+    def _find_dropped_options(self, given_up: Callable[[str], bool]) -> list[DaemonOption]:
+        """Return the options of the process that the next start lacks, except the registries that are `given_up`."""
         return [
             (name, value)
-            for name, value in _options(self.launch.process.arguments if self.launch.process else ())
-            if not self._keeps(name, value) and not (name == "--insecure-registry" and given_up(value))
+            for name, value in _parse_options(self.launch.process.arguments if self.launch.process else ())
+            if not self._is_option_kept(name, value) and not (name == "--insecure-registry" and given_up(value))
         ]
 
     @property
     def next_options(self) -> list[DaemonOption]:
         """The options in the command of the next start."""
-        return _options(self.launch.next_start.arguments) if self.launch.next_start else []
+        return _parse_options(self.launch.next_start.arguments) if self.launch.next_start else []
 
-    def _keeps(self, name: str, value: str) -> bool:
+    def _is_option_kept(self, name: str, value: str) -> bool:
         if (name, value) == ("--host", "fd://"):  # the default socket takes its place
             return True
-        upcoming = [*self.next_options, *_of_file(self.settings.content)]
+        upcoming = [*self.next_options, *_convert_to_options(self.settings.content)]
         candidates: list[str | None] = [other for key, other in upcoming if key == name]
         return any(self.launch.keeps(value, other) for other in (*candidates, None))
 
-    def _gained(self) -> list[DaemonOption]:
+    def _find_gained_options(self) -> list[DaemonOption]:
+        """Return the options of the next start that the running Docker lacks, except those of a packaged unit."""
         reported = self.settings.reported
         current = [
-            *_options(self.launch.process.arguments if self.launch.process else ()),
+            *_parse_options(self.launch.process.arguments if self.launch.process else ()),
             ("--storage-driver", reported.get("Storage Driver")),
             ("--data-root", reported.get("Docker Root Dir")),
         ]
@@ -228,7 +234,7 @@ class DockerRestart:
 
 
 def with_reported_settings(file: DaemonJson, change: Change) -> Change:
-    """Return a change of Docker's service behind the gates of the settings that `docker info` shows to be waiting.
+    """Return `change` with the gates for settings of daemon.json that `docker info` shows to be not in use yet.
 
     Raises StepFailed for a restart after which Docker would not start, or not find its images.
     """
@@ -254,17 +260,19 @@ def settings_to_activate(host: HostFacts, declared: Mapping[str, Any]) -> Settin
     daemon = docker_daemon(host)
     if daemon is None or reads_other_file(daemon):
         return SettingStates("docker")
-    values = _unreported(text_of(host, SETTINGS) or "")
-    file = SettingsFile("docker", SETTINGS, SETTINGS, values, parse=lambda backup: _unreported(backup.text))
+    values = _parse_unreported_settings(text_of(host, SETTINGS) or "")
+    file = SettingsFile(
+        "docker", SETTINGS, SETTINGS, values, parse=lambda backup: _parse_unreported_settings(backup.text)
+    )
     return file.edited_since(started_at(host, daemon), host, declared)
 
 
-def _unreported(text: str) -> dict[str, Any]:
+def _parse_unreported_settings(text: str) -> dict[str, Any]:
     file = DaemonJson.of_file(text, {})
     return {key: file.content[key] for key in file.unreported}
 
 
-def _options(arguments: Sequence[str]) -> list[DaemonOption]:
+def _parse_options(arguments: Sequence[str]) -> list[DaemonOption]:
     return daemon_options(arguments, ("-", UNKNOWN))
 
 
@@ -277,7 +285,7 @@ def is_packaged(option: DaemonOption) -> bool:
     return option == ("--host", "fd://") or option[0] == "--containerd"
 
 
-def _of_file(content: Mapping[str, Any]) -> Iterator[DaemonOption]:
+def _convert_to_options(content: Mapping[str, Any]) -> Iterator[DaemonOption]:
     """Yield the options that the settings of daemon.json stand for. Most lists have the plural as their key."""
     for key, value in content.items():
         items = value if isinstance(value, list) else [value]
@@ -289,7 +297,7 @@ def _of_file(content: Mapping[str, Any]) -> Iterator[DaemonOption]:
             )
 
 
-def _command(arguments: Sequence[str]) -> str:
+def _format_arguments(arguments: Sequence[str]) -> str:
     return shown(" ".join(word for word in arguments[1:] if word != "daemon"))
 
 

@@ -1,4 +1,4 @@
-"""The keys of daemon.json, as `reverting.py` needs them."""
+"""Adapt daemon.json to `reverting.py`, which restores a setting whose line was deleted from the parameters."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from runbook.services.docker.writing import SHARED_LIST
 
 @dataclass(frozen=True)
 class RevertibleDaemonJson(Revertible):
-    """A declared object is merged with the one in the file. So each of its members is a setting, named `KEY MEMBER`."""
+    """The settings of daemon.json. Objects are merged, so each member is a setting of its own, named `KEY MEMBER`."""
 
     def declared(self) -> Mapping[str, Any]:
-        return _by_member(self.site.declared(self.host, "docker"))
+        return _flatten_members(self.site.declared(self.host, "docker"))
 
     def current(self, facts: HostFacts) -> Mapping[str, Any]:
         file = DaemonJson.of_file(text_of(facts, SETTINGS) or "", {})
         if file.invalid:
             raise StepFailed(file.invalid)
-        return _by_member(file.content)
+        return _flatten_members(file.content)
 
     def unloaded(self, facts: HostFacts) -> Collection[str]:
         return DaemonJson.of(facts).waiting_keys
@@ -49,7 +49,8 @@ class RevertibleDaemonJson(Revertible):
         return parameters
 
 
-def _by_member(content: Mapping[str, Any]) -> dict[str, Any]:
+def _flatten_members(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings with each object's members as `KEY MEMBER`, and without the insecure registries."""
     settings: dict[str, Any] = {}
     for key, value in content.items():
         if isinstance(value, dict):

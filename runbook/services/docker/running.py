@@ -31,8 +31,8 @@ def settings_in_use(
 
     `content`: that file. `root`: the real path of its directory of images. `command`: that of the process.
     """
-    upcoming = _configured(content, root)
-    for name, default in _defaults(command, root).items():
+    upcoming = _extract_reported_settings(content, root)
+    for name, default in _find_known_defaults(command, root).items():
         upcoming.setdefault(name, default)
     running = {name: reported[REPORTED[name]] for name in upcoming if REPORTED[name] in reported}
     if str(PurePosixPath(running.get("data-root", "")).parent) == root:  # userns-remap adds a directory
@@ -40,7 +40,7 @@ def settings_in_use(
     return SettingStates("docker", list(running), settings_of(running, "docker info"), settings_of(upcoming, SETTINGS))
 
 
-def _configured(content: Mapping[str, Any], root: str) -> dict[str, str]:
+def _extract_reported_settings(content: Mapping[str, Any], root: str) -> dict[str, str]:
     """Return the settings of `REPORTED` that daemon.json has, as `docker info` prints them."""
     given = dict(content)
     if isinstance(content.get("exec-opts"), list):
@@ -51,7 +51,7 @@ def _configured(content: Mapping[str, Any], root: str) -> dict[str, str]:
     return texts
 
 
-def _defaults(command: Sequence[str], root: str) -> dict[str, str]:
+def _find_known_defaults(command: Sequence[str], root: str) -> dict[str, str]:
     """Return the values that Docker is known to take if daemon.json has none."""
     if not PurePosixPath(command[0]).name.startswith("docker"):
         return {}  # the options that a shell passes are unknown

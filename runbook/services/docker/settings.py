@@ -134,13 +134,13 @@ class DaemonJson:
 
     @property
     def due(self) -> dict[str, tuple[str, str]]:
-        """The part of `waiting` that the parameters declare."""
+        """The declared settings that await a restart, each with its value in use and its value afterwards."""
         names = {_REPORTED_AS.get(key, key) for key in self.declared}
         return {name: values for name, values in self.waiting.items() if name in names}
 
     @property
     def foreign(self) -> dict[str, tuple[str, str]]:
-        """The rest of `waiting`."""
+        """The undeclared settings that await a restart, each with its value in use and its value afterwards."""
         return {name: values for name, values in self.waiting.items() if name not in self.due}
 
     def require_answer(self) -> None:

@@ -1,4 +1,4 @@
-"""Steps for a Docker host: package, service, unit, and the images that the host needs (document 5.1 to 5.3).
+"""Steps for a Docker host: package, service, unit, and the images that the host needs (2016 guide, 5.1 to 5.3).
 
 A restart of Docker ends every container of the host, and so does a change of the package version, because the package
 restarts Docker. Both therefore need the gate `restart-docker`, which lists the containers and their data, and hosts on
@@ -104,10 +104,10 @@ class DockerPackage(Package):
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.mesos}))
         if hop.current:
-            return self._upgrade(change, hop, name, host)
+            return self._plan_upgrade(change, hop, name, host)
         return change
 
-    def _upgrade(self, change: Change, hop: Hop, name: str, host: HostFacts) -> Change:
+    def _plan_upgrade(self, change: Change, hop: Hop, name: str, host: HostFacts) -> Change:
         """Return the replacement of the installed package `name`, with its gates."""
         docker, workload = DockerRestart.of(host), Workload.of(host)
         docker.refuse_daemons()
@@ -146,7 +146,7 @@ class DockerPackage(Package):
 
 @dataclass(frozen=True)
 class DockerUnit(PackagedDaemon):
-    """The base of the steps that restart Docker. Its rollback asks again if it would end a container that is new."""
+    """Base of the steps that restart Docker. A rollback needs a new approval if it would end a new container."""
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
         daemon = super().read_daemon(host)
@@ -207,7 +207,7 @@ class DockerService(DockerUnit):
             return _report_obstacles(docker)
         if {"restart", "stop"} & set(change.actions):
             docker.refuse_daemons()
-            change = _with_ended_containers(change, docker, pending)
+            change = _gate_ended_containers(change, docker, pending)
         starts_another = "start" in change.actions and docker.is_read
         if "restart" in change.actions or starts_another:
             return docker.guarded(change)
@@ -218,7 +218,7 @@ class DockerService(DockerUnit):
 
 
 def _report_obstacles(docker: DockerRestart) -> Change | None:
-    """Return the report of what would go wrong at the next start of a Docker that needs no restart now."""
+    """Return a report-only change if Docker's next start would do harm, although it needs no restart now."""
     if not docker.is_read:
         return None
     obstacles = docker.obstacles()
@@ -227,17 +227,17 @@ def _report_obstacles(docker: DockerRestart) -> Change | None:
     return Change(f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is", kept=True)
 
 
-def _with_ended_containers(change: Change, docker: DockerRestart, pending: frozenset[str]) -> Change:
+def _gate_ended_containers(change: Change, docker: DockerRestart, pending: frozenset[str]) -> Change:
     """Return a restart or stop behind the gate `restart-docker`, if it ends containers."""
     foreseen = {SETTINGS} if WRITTEN in pending else set()
-    is_rewritten = any(_is_setting(path) for path in pending - foreseen)
+    is_rewritten = any(_may_change_options(path) for path in pending - foreseen)
     ended = Workload.of(docker.host).ended(docker.next_restores and not is_rewritten)
     if not ended.at_stake:
         return change
     return change.with_gate(RESTART, f"the restart ends {ended}").listing(ended.listing)
 
 
-def _is_setting(path: str) -> bool:
+def _may_change_options(path: str) -> bool:
     """Return whether a pending change of a path may alter the options of Docker's next start."""
     return path == ANYTHING or path.startswith((*PATHS, f"/etc/systemd/system/{UNIT}.service"))
 
@@ -270,7 +270,7 @@ def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:
 
 
 DOCUMENTS_COMMAND = r"/usr/bin/(docker daemon|dockerd)( -H fd://)?( --insecure-registry[= ][\w.:\[\]-]+)*"
-"""The command of a unit that was edited as in the document (7.2). It is not drift here: chapter 7 checks the
+"""The command of a unit that was edited as in the 2016 guide (7.2). It is not drift here: chapter 7 checks the
 registries in it, and chapter 0 lists the edited file among the leftovers of a manual installation."""
 
 
@@ -342,7 +342,11 @@ def needed_images(site: Site, host: HostParameters) -> dict[str, ImageParameters
     app runs, are needed wherever Marathon may place a task: on every slave, or on every Docker host if the site has no
     slaves. An image of these services or of MySQL that has no archive yet is needed only where its service runs.
     """
-    needed = {key: image for key, image in site.images.items() if _roles(site, key, image.tag) & set(host.roles)}
+    needed = {
+        key: image
+        for key, image in site.images.items()
+        if _find_roles_needing_image(site, key, image.tag) & set(host.roles)
+    }
     mysql = needed.get(site.mysql.image)
     runs_mysql = site.mysql.instances and site.mysql.host in (None, host.name)
     if mysql and mysql.sha256 == UNKNOWN_SHA256 and not runs_mysql:
@@ -350,7 +354,8 @@ def needed_images(site: Site, host: HostParameters) -> dict[str, ImageParameters
     return needed
 
 
-def _roles(site: Site, key: str, tag: str) -> set[Role]:
+def _find_roles_needing_image(site: Site, key: str, tag: str) -> set[Role]:
+    """Return the roles whose hosts need the image `key`, by the rules of `needed_images`."""
     uses: tuple[tuple[Role, str], ...] = (("registry", site.registry.image), ("registry_web", site.registry_web.image))
     roles: set[Role] = {role for role, image in uses if image == key}
     of_apps = {familiar(image_of(app)) for app in site.apps.values()}

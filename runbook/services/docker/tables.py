@@ -1,4 +1,4 @@
-"""Tables about Docker hosts: the unit, the engine, images and containers (document 5.2 and 5.3).
+"""Tables about Docker hosts: the unit, the engine, images and containers (2016 guide, 5.2 and 5.3).
 
 Source: formatter.go of Docker 1.11 (the lines of `docker images`).
 """
@@ -41,7 +41,7 @@ _SECONDS = {"second": 1, "minute": 60, "hour": 3600, "day": 86400, "week": 60480
 """The units of `HumanDuration` in docker/go-units."""
 
 
-def _problem(reason: str) -> str:
+def _format_problem(reason: str) -> str:
     """Return the table cell for a host that did not answer."""
     return reason if reason == NOT_INSTALLED else f"✗ {reason}"
 
@@ -56,7 +56,7 @@ def units_table(site: Site, hosts: Hosts) -> Table:
     """
     hosts_of: dict[tuple[str, str], list[str]] = {}
     for host, answer in hosts.examine(lambda host: read_unit(packaged_unit(site.on(host.name)), host)).items():
-        cells = (_problem(str(answer)), "") if isinstance(answer, Unknown) else answer
+        cells = (_format_problem(str(answer)), "") if isinstance(answer, Unknown) else answer
         hosts_of.setdefault(cells, []).append(host)
     rows = [(", ".join(names), state, text) for (state, text), names in hosts_of.items()]
     frame = pd.DataFrame(rows, columns=["host", "state", "unit"])
@@ -83,7 +83,7 @@ def engines_table(engines: Mapping[str, EngineInfo]) -> Table:
     rows = [
         {
             "host": host,
-            "docker": _problem(engine.problem) if engine.problem else f"✓ {engine.version}",
+            "docker": _format_problem(engine.problem) if engine.problem else f"✓ {engine.version}",
             "storage": engine.storage,
             "cgroups": engine.cgroups,
             "data in": engine.root,
@@ -138,11 +138,11 @@ def image_rows(
 ) -> Iterator[tuple[str, ...]]:
     """Return the rows of one host: the images that are present, then the required ones that are missing."""
     if not isinstance(answer, Found):
-        yield host.name, "", _problem(problem_of(answer)), "", NO_COUNT, NO_SPAN
+        yield host.name, "", _format_problem(problem_of(answer)), "", NO_COUNT, NO_SPAN
         return
     needed = {familiar(with_tag(image.tag)): image for image in needed_images(site, host).values()}
-    for row in _distinct(answer.value):
-        state = _image_state(needed.get(familiar(row.tag)), row.tag, row.id, row.digest)
+    for row in _deduplicate_images(answer.value):
+        state = _compare_with_archive(needed.get(familiar(row.tag)), row.tag, row.id, row.digest)
         yield (
             host.name,
             row.tag,
@@ -158,7 +158,7 @@ def image_rows(
             yield host.name, image.tag, "✗ missing", "", NO_COUNT, NO_SPAN
 
 
-def _distinct(images: tuple[ListedImage, ...]) -> list[ListedImage]:
+def _deduplicate_images(images: tuple[ListedImage, ...]) -> list[ListedImage]:
     """Return each tag of each image once, sorted."""
     # Docker before 1.13 prints a second line, without the tag, for an image with a digest.
     tagged = {row.id for row in images if not row.tag.endswith(":<none>")}
@@ -170,7 +170,8 @@ def _distinct(images: tuple[ListedImage, ...]) -> list[ListedImage]:
     return [rows[key] for key in sorted(rows)]
 
 
-def _image_state(needed: ImageParameters | None, tag: str, image_id: str, digest: str) -> str:
+def _compare_with_archive(needed: ImageParameters | None, tag: str, image_id: str, digest: str) -> str:
+    """Return the `state` cell of an image on a host: whether it is declared, and matches its archive."""
     if needed is None:
         return "– without a tag" if tag.endswith(":<none>") else "– not in the parameters"
     try:
@@ -193,19 +194,21 @@ def containers_table(hosts: Hosts, tasks: Sequence[MarathonTask] | None) -> Tabl
     containers = container_records(answers)
     states = None if tasks is None else {task.id: task.state for task in tasks}
     frame = containers_frame([container._replace(id=container.id[:12]) for container in containers])
-    frame.insert(1, "state", [_container_state(container.name, container.task, states) for container in containers])
-    rows, found = frame.to_dict("records"), {container.task for container in containers}
+    frame.insert(
+        1, "state", [_describe_container_state(container.name, container.task, states) for container in containers]
+    )
+    rows, task_ids = frame.to_dict("records"), {container.task for container in containers}
     for task in tasks or ():
-        if task.id not in found:
+        if task.id not in task_ids:
             state = f"✗ no container of this task ({task.state})"
             rows.append({"host": task.host, "state": state, "task": task.id})
-    rows += [{"host": host, "state": _problem(reason)} for host, reason in problems(answers).items()]
+    rows += [{"host": host, "state": _format_problem(reason)} for host, reason in problems(answers).items()]
     shown = blank_missing(pd.DataFrame(rows, columns=frame.columns))
     shown["created"] = to_cells(shown["created"], _parse_age)
     return Table(shown, "docker ps", states=("state",), literal=("command",))
 
 
-def _container_state(name: str, task: str | None, states: Mapping[str, str] | None) -> str:
+def _describe_container_state(name: str, task: str | None, states: Mapping[str, str] | None) -> str:
     if task is None:
         return "⚠ named by Mesos, but without a task" if name.startswith(TASK_PREFIX) else "– not started by Mesos"
     if states is None:

@@ -1,4 +1,4 @@
-"""What another package does to Docker's unit, and whether Docker starts with it.
+"""Predict how a package upgrade changes Docker's unit, and refuse one after which Docker would not start.
 
 Sources: dockerd's reference; Docker's docs/deprecated.md; docker-engine.spec of 1.11.1 and 1.12.6, whose unit is not a
 configuration file; moby/moby#22847 ('no sockets found').
@@ -26,7 +26,7 @@ _REMOVED = (("daemon", (17, 6), "dockerd"), ("-g", (23,), "--data-root"), ("--gr
 
 
 def upgrade_notes(docker: DockerRestart, hop: Hop, package: str, renamed: bool) -> list[str]:
-    """Return what another package does to the unit of the installed `package`. `renamed`: their names differ.
+    """Return notes for the gate on how an upgrade changes the unit of `package`. `renamed`: it gets another name.
 
     Raises StepFailed if Docker would lose options, or would not start.
     """
@@ -54,7 +54,7 @@ def _has_edited_unit(host: HostFacts, package: str) -> bool:
 
 @dataclass(frozen=True, repr=False)
 class _UpgradedUnit:
-    """Docker's unit as `hop` leaves it. `start`: what it would start before that."""
+    """Docker's unit after the upgrade `hop`. `start`: the command and variables of the unit before the upgrade."""
 
     docker: DockerRestart
     start: NextStart
@@ -82,6 +82,7 @@ class _UpgradedUnit:
         return re.search(r"(?m)^\s*ExecStart\s*=", self.staying) is not None
 
     def refuse_missing_socket(self) -> None:
+        """Raise StepFailed if the unit still needs docker.socket, which the new package lacks."""
         loses_socket = self.hop.desired in _WITHOUT_SOCKET and self.hop.current not in _WITHOUT_SOCKET
         if not loses_socket or self.docker.host.value(PathStatus(_OWN_SOCKET)) is not None:
             return
@@ -101,6 +102,7 @@ class _UpgradedUnit:
             raise StepFailed(message, "set ExecStart without -H in a drop-in, then run this again")
 
     def refuse_removed_words(self) -> None:
+        """Raise StepFailed if the command or daemon.json has a word that the new version rejects (`_REMOVED`)."""
         words = {f"--{key}" for key in self.docker.settings.content}
         if self.keeps_command:
             words |= {word.partition("=")[0] for word in self.start.arguments}
@@ -111,6 +113,7 @@ class _UpgradedUnit:
                 raise StepFailed(f"{self.hop}: the new version does not start with `{word}`", hint)
 
     def refuse_lost_settings(self) -> None:
+        """Raise StepFailed if replacing the unit file would lose options or variables that Docker needs."""
         lost = []
         options = [option for option in self.docker.next_options if not is_packaged(option)]
         if options and not self.keeps_command:

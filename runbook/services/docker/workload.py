@@ -1,7 +1,7 @@
-"""What a restart of Docker ends on a host, and what must come back afterwards.
+"""Read the containers that a restart of Docker ends on a host, and those that must come back afterwards.
 
 Just before a restart, its script lists the running containers in the file `AWAITED` on the host. The file stays until
-they are back, so that a later run still knows that the host is not well, although it has no difference left.
+they are back, so that a later run still sees that the host has not recovered, although it has no drift left.
 
 Sources: `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, 'Task Environment Variables'; Mesos,
 `src/docker/executor.cpp`; moby 1.13.1, `libcontainerd/client_linux.go`.
@@ -96,9 +96,9 @@ class Workload:
     @property
     def listing(self) -> TaskListing:
         """The containers that `str()` names."""
-        return TaskListing(str(self), tuple(map(self._affected, self.containers)), "the containers below")
+        return TaskListing(str(self), tuple(map(self._describe_container, self.containers)), "the containers below")
 
-    def _affected(self, container: str) -> AffectedTask:
+    def _describe_container(self, container: str) -> AffectedTask:
         app, data = self.apps.get(container, ""), self.data.get(container)
         is_task = bool(app) or container.startswith(TASK_PREFIX)
         fate = "the data stays on that host" if is_task and data else ""

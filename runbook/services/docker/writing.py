@@ -91,7 +91,7 @@ class DeclaredDockerSettings(JsonMembers):
 
 
 def settings_to_write(file: DaemonJson, content: Mapping[str, Any], keys: Sequence[str]) -> SettingStates:
-    """Return these keys of daemon.json, and what its new `content` makes of them."""
+    """Return the states of `keys`, each with its value in the current `file` and in the new `content`."""
     written = settings_of(content, "settings")
     desired = {key: written.get(key) for key in keys}
     return SettingStates("docker", keys, upcoming=settings_of(file.content, SETTINGS), desired=desired)

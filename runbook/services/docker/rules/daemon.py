@@ -62,7 +62,7 @@ WILL_NOT_START = replace(
 
 @host_rule(Area.DOCKER, "answers", HUNG, NO_SOCKET, SUSPENDED, SILENT)
 def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a Docker that runs, but does not report on itself or on its containers. One container can block the list."""
+    """Find a running Docker that does not answer `docker info` or `docker ps`. One container can block the latter."""
     host.load([DockerInfo(), RunningContainers(), Processes(), PathStatus(SOCKET)])
     daemon = DockerDaemon(cluster, host)
     if daemon.process is None:
@@ -93,7 +93,7 @@ def _has_usual_socket(daemon: DockerDaemon) -> bool:
 
 
 def syntax_error(host: HostFacts) -> str:
-    """Return why daemon.json is no object of JSON; empty if it is one, or is missing. Raises FactUnknown."""
+    """Return why daemon.json is not a JSON object; empty if it is one, or is missing. Raises FactUnknown."""
     text = text_of(host, SETTINGS)
     if text is None:
         return ""
@@ -108,7 +108,7 @@ def syntax_error(host: HostFacts) -> str:
 
 @host_rule(Area.DOCKER, "daemon.json", SETTINGS_INVALID, WILL_NOT_START)
 def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a daemon.json that is not JSON. It is moved aside only if it is empty, and Docker's data is in place."""
+    """Find an invalid daemon.json. The hint moves it aside only if it is empty, and Docker's data is in place."""
     error = syntax_error(host)
     if not error:
         return
@@ -125,10 +125,10 @@ def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     yield daemon.then_start(replace(finding, hint=hint), f"mv --backup=numbered {SETTINGS} {SETTINGS}.invalid")
 
 
-def _works(daemon: DockerDaemon) -> bool:
-    """The log of a daemon that hangs has only old lines."""
+def _is_log_irrelevant(daemon: DockerDaemon) -> bool:
+    """Return whether Docker answers or hangs. In both cases its log has only old lines, which explain nothing."""
     answer = daemon.host[DockerInfo()]
     return isinstance(answer, Found) or (isinstance(answer, Unknown) and answer.has_hung and daemon.age >= JUST_STARTED)
 
 
-LOG = log_rule(DockerDaemon, OF_DAEMON, works=_works, skips=lambda daemon: bool(syntax_error(daemon.host)))
+LOG = log_rule(DockerDaemon, OF_DAEMON, works=_is_log_irrelevant, skips=lambda daemon: bool(syntax_error(daemon.host)))

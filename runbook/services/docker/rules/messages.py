@@ -13,11 +13,11 @@ START = "systemctl reset-failed docker && systemctl start docker"
 _THEN = "then run `systemctl start docker`"
 
 
-def _revealed(name: str, pattern: str, cause: str, hint: str, on_host: str, source: str = _DOCKERD) -> KnownCause:
+def _define_cause(name: str, pattern: str, cause: str, hint: str, on_host: str, source: str = _DOCKERD) -> KnownCause:
     return KnownCause(f"docker.{name}", cause, hint=hint, source=source, on_host=on_host, pattern=re.compile(pattern))
 
 
-SETTINGS_INVALID = _revealed(
+SETTINGS_INVALID = _define_cause(
     "settings-invalid",
     r"unable to configure the Docker daemon with file (?!.*specified both as a flag)",
     f"{SETTINGS} is not valid JSON, or has a setting that this version of Docker does not support",
@@ -28,7 +28,7 @@ SETTINGS_INVALID = _revealed(
 )
 
 OF_DAEMON: tuple[KnownCause, ...] = (
-    _revealed(
+    _define_cause(
         "set-twice",
         r"specified both as a flag and in the configuration file",
         f"a setting is both on Docker's command line and in {SETTINGS}",
@@ -37,7 +37,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         source="Docker 1.11.2, daemon/config.go",
     ),
     SETTINGS_INVALID,
-    _revealed(
+    _define_cause(
         "unknown-flag",
         r"flag provided but not defined|unknown (?:shorthand )?flag|`docker daemon` is not supported",
         "Docker's unit has a command or a flag of another version",
@@ -45,7 +45,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "systemctl cat docker",
         source="Docker 1.11.2, pkg/mflag/flag.go; spf13/pflag, flag.go",
     ),
-    _revealed(
+    _define_cause(
         "log-settings",
         r"(?i)failed to set log opts|no log driver named",
         "Docker does not support its log driver or an option of it",
@@ -53,7 +53,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"systemctl cat docker; cat -n {SETTINGS}",
         source="Docker 1.11.2, docker/daemon.go and daemon/logger/factory.go",
     ),
-    _revealed(
+    _define_cause(
         "several-storage-drivers",
         r"contains (?:several valid|other) graph ?drivers",
         "Docker's root directory has the data of several storage drivers",
@@ -61,7 +61,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "du -shx /var/lib/docker/*",
         source="Docker 1.11.2, daemon/graphdriver/driver.go",
     ),
-    _revealed(
+    _define_cause(
         "storage-driver",
         r"error initializing graphdriver(?!.*(?:graph ?drivers|no space left|read-only file))",
         "Docker cannot use its storage driver",
@@ -70,7 +70,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"systemctl cat docker; cat -n {SETTINGS}",
         source="Docker 1.11.2, layer/layer_store.go",
     ),
-    _revealed(
+    _define_cause(
         "another-daemon",
         r"pid file found|error while opening volume store metadata database: timeout",
         "another Docker daemon runs, or left its pid file",
@@ -80,7 +80,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"&& {START}",
         source="Docker 20.10.24, pkg/pidfile/pidfile.go and volume/service/store.go",
     ),
-    _revealed(
+    _define_cause(
         "no-socket-unit",
         r"(?i)no sockets found",
         "Docker is started with -H fd://, but docker.socket does not run",
@@ -88,7 +88,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"systemctl start docker.socket && {START}",
         source="Docker 1.11.2, docker/listeners/listeners_unix.go",
     ),
-    _revealed(
+    _define_cause(
         "network-fails",
         r"Error initializing network controller",
         "Docker cannot create its bridge or its firewall rules",
@@ -96,14 +96,14 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"make that program work; {_THEN}",
         "ip route; iptables -t nat -S",
     ),
-    _revealed(
+    _define_cause(
         "no-cgroups",
         r"(?i)cgroup isn't mounted",
         "a cgroup hierarchy that Docker needs is not mounted",
         "drain the host, and boot it with cgroup v1 (systemd.unified_cgroup_hierarchy=0)",
         "grep cgroup /proc/mounts",
     ),
-    _revealed(
+    _define_cause(
         "key-damaged",
         r"Error loading key file",
         "Docker's own key, /etc/docker/key.json, is empty or damaged",
@@ -114,7 +114,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
 )
 """Why the daemon ends at its start."""
 
-POOL_FULL = _revealed(
+POOL_FULL = _define_cause(
     "thin-pool-full",
     r"Thin Pool has \d+ free",
     "the thin pool of devicemapper is full, which df does not show",
@@ -125,7 +125,7 @@ POOL_FULL = _revealed(
 
 OF_STARTS: tuple[KnownCause, ...] = (
     POOL_FULL,
-    _revealed(
+    _define_cause(
         "log-driver-fails",
         r"[Ff]ailed to initialize logging driver|error looking up logging plugin",
         "Docker's log driver is unknown or cannot reach its destination, so no container starts",
@@ -133,7 +133,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
         f"cat -n {SETTINGS}",
         source="Docker 20.10.24, container/container.go and daemon/logger/plugin.go",
     ),
-    _revealed(
+    _define_cause(
         "layers-damaged",
         r"error creating overlay mount",
         "Docker cannot mount the layers of an image",
@@ -142,7 +142,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
         "docker images",
         source="Docker 1.11.2, daemon/graphdriver/overlay/overlay.go",
     ),
-    _revealed(
+    _define_cause(
         "runtime-missing",
         r'(?:runc|containerd-shim)[\w-]*\\*"?:? (?:executable file not found|permission denied|binary not installed'
         r"|no such file)",
@@ -151,7 +151,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
         "ls -l /usr/*bin/*runc* /usr/*bin/*containerd*",
         source="the error with which a container fails to start",
     ),
-    _revealed(
+    _define_cause(
         "memory-cgroups-leaked",
         r"mkdir /sys/fs/cgroup/memory/\S+ (?:cannot allocate memory|no space left on device)",
         "the kernel has leaked all its memory cgroups",
@@ -163,7 +163,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
 """Why a running daemon starts no container."""
 
 OF_IMAGES: tuple[KnownCause, ...] = (
-    _revealed(
+    _define_cause(
         "image-lacks-command",
         r"container process.*executable file not found in|Container command .* not found or does not exist",
         "the image does not contain the command of a container",
@@ -171,7 +171,7 @@ OF_IMAGES: tuple[KnownCause, ...] = (
         "docker ps -a --no-trunc",
         source="Docker 1.11.2, daemon/start.go",
     ),
-    _revealed(
+    _define_cause(
         "image-for-another-processor",
         r"CPU does not support x86-64-v\d|exec format error",
         "the image was built for another or a newer processor",
@@ -179,7 +179,7 @@ OF_IMAGES: tuple[KnownCause, ...] = (
         "uname -m",
         "execve(2), ENOEXEC",
     ),
-    _revealed(
+    _define_cause(
         "system-call-refused",
         r"pthread_create failed(?:: Operation not permitted| \(EPERM\))|Can't create thread .*errno: 1\)"
         r"|cannot access .*: Operation not permitted|FATAL: kernel too old",

@@ -1,4 +1,4 @@
-"""What keeps a running container from serving a published port, for the rules of the services in containers."""
+"""Find what keeps a running container from serving a published port. The rules of several services use this."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from runbook.services.common.rules.network import BLOCKED
 
 
 def blocked(host: HostFacts, port: int, container_port: int, packet: Packet | None = None) -> Finding | None:
-    """Return the rules of iptables that discard packets by this port, for a connection that has failed.
+    """Return a finding if iptables has rules that discard packets for this port. Call it after a failed connection.
 
-    A forwarded packet has the port in the container. Only if the first `packet` of the connection is known does the
-    command admit anything.
+    A forwarded packet has the port in the container. If the first `packet` of the connection is given, the finding's
+    command inserts rules that accept it.
     """
     table = host.value(FilterRules())
     if not table:
@@ -43,7 +43,7 @@ def blocked(host: HostFacts, port: int, container_port: int, packet: Packet | No
 
 
 def suspended(host: HostFacts, container: ContainerDetails) -> list[int]:
-    """Return those of a running container's first process and its children that a signal has stopped."""
+    """Return the pids of a container's first process and its children, as far as a signal has stopped them."""
     table = host.need(Processes())
     pids = (container.pid, *table.children(container.pid))
     return [pid for pid in pids if pid in table.processes and table.processes[pid].state in ("T", "t")]

@@ -55,29 +55,29 @@ EXITED = KnownCause(
 
 @host_rule(Area.DOCKER, "storage", POOL_FULL, LOOP_FILES)
 def pool(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a thin pool that has less than the space without which Docker creates no container, or is in loop files."""
+    """Find a thin pool that is too full for Docker to create containers, or that is kept in loop files."""
     report = host.value(DockerInfo())
     if report is None:
         return
-    if shortages := list(_shortages(report.values)):
+    if shortages := list(_describe_shortages(report.values)):
         yield POOL_FULL.finding(host.name, "; ".join(shortages))
     if "Data loop file" in report.values:
         yield LOOP_FILES.finding(host.name, "devicemapper with a data loop file")
 
 
-def _shortages(values: Mapping[str, str]) -> Iterator[str]:
-    """Describe each kind of space of which the pool has too little. Docker reserves the same share of both.
+def _describe_shortages(values: Mapping[str, str]) -> Iterator[str]:
+    """Yield a text if the pool is short of data space, and one for metadata. Docker reserves the same share of both.
 
     `Space Available` is not what Docker compares: it is capped by the free space of a loop file's disk.
     """
-    if not _bytes(values.get("Data Space Total", "0 B")):  # another driver, or Docker could not read the pool
+    if not _parse_bytes(values.get("Data Space Total", "0 B")):  # another driver, or Docker could not read the pool
         return
     reserved = _RESERVED
     if minimum := values.get("Thin Pool Minimum Free Space"):
-        reserved = _bytes(minimum) / _bytes(values["Data Space Total"])
+        reserved = _parse_bytes(minimum) / _parse_bytes(values["Data Space Total"])
     for kind in ("Data", "Metadata"):
         used, total = values[f"{kind} Space Used"], values[f"{kind} Space Total"]
-        if _bytes(total) - _bytes(used) <= reserved * _bytes(total):
+        if _parse_bytes(total) - _parse_bytes(used) <= reserved * _parse_bytes(total):
             yield f"{used} of the pool's {total} for {kind.lower()} are used, and Docker keeps {reserved:.0%} free"
 
 
@@ -106,7 +106,7 @@ def starts(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         yield cause.finding(host.name, line)
 
 
-def _bytes(size: str) -> float:
+def _parse_bytes(size: str) -> float:
     """Return the bytes in a size of `docker info`, such as `10.74 GB`."""
     ((number, prefix),) = re.findall(r"^([\d.]+) ?([kMGTP]?)B$", size)
     return float(float(number) * 1000 ** _PREFIXES.index(prefix or " "))
