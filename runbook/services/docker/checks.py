@@ -160,7 +160,7 @@ class DockerSnapshot:
         ended = [container.name for container in before.stopped if container.name.startswith(TASK_PREFIX)]
         if self.tasks.problem and ended:
             text = f"{', '.join(ended)} ended on {host.name}, and it is unknown how many tasks should run"
-            hint = "restore Marathon (chapter 4), then rerun this for the remaining hosts"
+            hint = "restore Marathon (chapter 4), then repeat this command for the remaining hosts"
             why = f"Marathon did not answer before the restart: {self.tasks.problem}"
             return CheckOutcome(False, f"{text}: {why}", hint=hint, final=True)
         if not self.tasks.running:

@@ -144,7 +144,7 @@ class DockerRestart:
         self.launch.require_known()
         process = self.launch.process
         if process is None or not self.is_read:
-            raise StepFailed("could not read the command line of Docker", "check the host, then run this again")
+            raise StepFailed("could not read the command line of Docker", "check the host, then repeat this command")
         if process.unit != QUERY.unit:
             return [f"start beside process {process.pid}, which docker.service did not start"]
         dropped = self._find_dropped_options(given_up)

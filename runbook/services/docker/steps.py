@@ -96,8 +96,8 @@ class DockerPackage(Package):
             hint = f"set docker.package to {name}; or set docker.version, to replace it"
             raise StepFailed(f"Docker is installed as {name} {installed}, expected {self.name}", hint)
         if not installed and Workload.of(host).docker_runs:
-            hint = "drain the host and remove that Docker, which ends its containers; or take the role docker from it"
-            raise StepFailed("Docker runs, but belongs to no package: its replacement cannot be judged", hint)
+            hint = "drain the host and remove that Docker, which ends its containers; or remove the host's role docker"
+            raise StepFailed("Docker runs, but no package installed it, so replacing it may be unsafe", hint)
         hop = Hop(Component.DOCKER, installed, self.version or change.chosen)
         if not hop.desired:
             refuse(unknown_newest(self.name, yum.newest(host, self.name, self.software)))
@@ -135,7 +135,7 @@ class DockerPackage(Package):
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         if "refuse" not in change.actions:
             return super().preconditions(host, change)
-        outcome = CheckOutcome(False, change.summary, hint="check the host, then run this again", final=True)
+        outcome = CheckOutcome(False, change.summary, hint="check the host, then repeat this command", final=True)
         return (Precondition(f"the settings of Docker on {host} are known", lambda: outcome),)
 
     def script(self, change: Change) -> str:

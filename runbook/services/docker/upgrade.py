@@ -89,7 +89,7 @@ class _UpgradedUnit:
         if self.keeps_command and ("--host", "fd://") in self.docker.next_options:
             raise StepFailed(
                 f"{self.hop}: {self.start.place} has -H fd://, but the new package has no docker.socket",
-                f"move the options to {SETTINGS} and remove that file; or remove -H fd:// there",
+                f"move the options to {SETTINGS} and remove {self.start.place}; or remove only its -H fd://",
             )
         if re.search(r"(?m)^\s*Requires\s*=.*docker\.socket", self.staying):
             message = f"{self.hop}: the unit requires docker.socket, which the new package lacks"
@@ -99,7 +99,7 @@ class _UpgradedUnit:
         gets_host_option = self.hop.desired not in _WITHOUT_SOCKET and not self.keeps_command
         if gets_host_option and self.docker.settings.content.get("hosts"):
             message = f"{self.hop}: the new unit has -H, and Docker does not start if {SETTINGS} also sets hosts"
-            raise StepFailed(message, "set ExecStart without -H in a drop-in, then run this again")
+            raise StepFailed(message, "set ExecStart without -H in a drop-in, then repeat this command")
 
     def refuse_removed_words(self) -> None:
         """Raise StepFailed if the command or daemon.json has a word that the new version rejects (`_REMOVED`)."""
@@ -109,7 +109,7 @@ class _UpgradedUnit:
         for word, since, successor in _REMOVED:
             if word in words and self.hop.desired in VersionRange(since):
                 places = f"{self.start.place} or {SETTINGS}"
-                hint = f"use {successor} in {places}; if Docker lacks it, take a smaller hop first"
+                hint = f"use {successor} in {places}; if Docker lacks it, upgrade to a version in between first"
                 raise StepFailed(f"{self.hop}: the new version does not start with `{word}`", hint)
 
     def refuse_lost_settings(self) -> None:
@@ -122,7 +122,7 @@ class _UpgradedUnit:
         if lost:
             raise StepFailed(
                 f"{self.hop}: the package replaces {self.path}, and Docker would lose {', '.join(lost)}",
-                f"move the options from there to {SETTINGS}, and the variables to a drop-in; then run this again",
+                f"move the options from there to {SETTINGS}, and the variables to a drop-in; then repeat this command",
             )
 
     def _loses_variable(self, name: str) -> bool:

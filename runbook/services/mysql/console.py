@@ -75,7 +75,9 @@ class SqlFailed(StepFailed):
     def __init__(self, place: str, number: int, text: str) -> None:
         self.number = number
         self.reason = f"{_VALUES.sub('', text)} (error {number})"
-        super().__init__(f"{place}: {self.reason}", "check MySQL's log and its open transactions, then run this again")
+        super().__init__(
+            f"{place}: {self.reason}", "check MySQL's log and its open transactions, then repeat this command"
+        )
 
 
 class _SentStep(NamedTuple):
@@ -203,7 +205,7 @@ class SqlConsole:
         if self._dialogue is None:
             if self.is_pinned:
                 message = f"{self.server.session.name}: {self._label}: the session that held the tables has ended"
-                raise StepFailed(message, "check MySQL's log, then run this again")
+                raise StepFailed(message, "check MySQL's log, then repeat this command")
             patience = RESTART if self._is_lost else 0
             if problem := poll(self._open_session, until=lambda text: not text, seconds=patience, interval=1):
                 raise NotReady(problem, "read the diagnosis of chapter 6")

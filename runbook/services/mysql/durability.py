@@ -53,7 +53,7 @@ def why_untestable(site: Site) -> str:
     """Return why the app of the parameters cannot be tested; empty if it can."""
     app = mysql_app(site)
     if site.mysql.volume is None or not tied_to(app):
-        return "a kill could lose the data: mysql.definition lacks a directory of the host, or the tie to that host"
+        return "a kill could lose the data: mysql.definition lacks a volume on the host, or a hostname constraint"
     if site.mysql.database is None or site.mysql.database.lower() in MYSQL_SYSTEM_DATABASES:
         return "mysql.database names no database for the test's row"
     return ""

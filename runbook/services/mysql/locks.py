@@ -69,8 +69,8 @@ def look_for_locks(console: SqlConsole, tables: Collection[SqlItem], names: Clie
     clients, ids = connections(console), holder_ids(console, tables)
     if ids is not None:
         if holders := [client for client in clients if client.id in ids]:
-            return CheckOutcome.not_evaluated(f"no lock was tried; they are in use by {names.of(holders)}")
-        return CheckOutcome(True, "the server records no lock on them")
+            return CheckOutcome.not_evaluated(f"no lock was tried; the tables are in use by {names.of(holders)}")
+        return CheckOutcome(True, "the server records no lock on the tables")
     in_use = {SqlItem("table", *row[:2]) for row in console.rows("SHOW OPEN TABLES WHERE in_use > 0;")}
     facts = []
     if busy := sorted(table.path for table in in_use.intersection(tables)):
@@ -79,7 +79,7 @@ def look_for_locks(console: SqlConsole, tables: Collection[SqlItem], names: Clie
         facts.append(f"open transactions, on tables that the server does not name: {names.of(open_ones)}")
     if facts:
         return CheckOutcome.not_evaluated(f"no lock was tried; {'; '.join(facts)}")
-    return CheckOutcome(True, "no transaction is open, and none of them is in use")
+    return CheckOutcome(True, "no transaction is open, and none of the tables is in use")
 
 
 def blocked(console: SqlConsole, tables: Collection[SqlItem], names: ClientNames) -> CheckOutcome:

@@ -211,7 +211,7 @@ class Prerequisites:
         mem = f"{self.site.mysql.mem:g} MB"
         is_inherited = self.site.mysql.definition and (self._deployed or {}).get("mem") == self.site.mysql.mem
         if self.site.mysql.mem <= MYSQL_DOES_NOT_START and not is_inherited:
-            return Severity.PROBLEM, f"{mem}: it does not start", "set mysql.mem: 1024"
+            return Severity.PROBLEM, f"{mem}: too little for MySQL to start", "set mysql.mem: 1024"
         if self.site.mysql.mem < COMFORTABLE:
             text = f"{mem}: the server's defaults may need more, and then the kernel kills it (137)"
             return Severity.WARNING, text, "set mysql.mem: 1024"
@@ -313,7 +313,7 @@ class Prerequisites:
             return (
                 Severity.PROBLEM,
                 f"the data is at {before if before != after else others}, but the server would start empty at {after}",
-                "restore mysql.host and mysql.volume; or suspend the app and copy the directory first; to start empty, "
+                "revert mysql.host and mysql.volume; or suspend the app and copy the directory first; to start empty, "
                 "delete the app and rename the old directory",
             )
         settled = deployed is not None and before == after and has_data
@@ -322,7 +322,7 @@ class Prerequisites:
             return Severity.UNKNOWN, f"unknown: {silent} does not answer, and may have the data", hint
         if before != after:
             text = f"the server moves from {before or 'the data inside its container'} to the data at {after}"
-            return Severity.WARNING, text, "compare the two first"
+            return Severity.WARNING, text, "compare the data in both places first"
         if deployed is None and others:
             return Severity.WARNING, f"the server starts at {after}, but {others} has data too", "compare them first"
         if deployed is None:
@@ -379,7 +379,7 @@ class Prerequisites:
         if not placement.slaves:
             return self._report_missing_slave()
         if not placement.best or placement.best.doubts:
-            hint = f"request less, or end other tasks on {self._host_name}: the data ties MySQL to it"
+            hint = f"lower mysql.cpus or mysql.mem, or end other tasks on {self._host_name}, which has MySQL's data"
             return Severity.PROBLEM, "; ".join(fit.reason for fit in placement.slaves), hint
         free = placement.best.slave.free
         resources = f"{free.cpus:g} CPUs, {free.mem:g} MB and {len(free.ports)} ports free"
@@ -450,7 +450,7 @@ class Prerequisites:
         return capacity
 
     def _report_missing_slave(self) -> _Result:
-        hint = "start the slave with chapter 3, then run this again"
+        hint = "start the slave with chapter 3, then repeat this command"
         return Severity.PROBLEM, f"the slave of {self._host_name} is not registered as {self._hostname}", hint
 
 

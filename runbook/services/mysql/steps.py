@@ -207,8 +207,10 @@ class RetiredSecrets(FactStep):
         with Marathon.of(site) as marathon:
             parameters = docker_of(marathon.find(site.mysql.app) or {}).get("parameters") or ()
         if any(parameter["value"] == self.path for parameter in parameters):
-            return CheckOutcome(False, "its app names the file", hint="deploy the app first (section 6.2)", final=True)
-        return CheckOutcome(True, "its app does not name the file")
+            return CheckOutcome(
+                False, "its app still uses the file", hint="deploy the app first (section 6.2)", final=True
+            )
+        return CheckOutcome(True, "its app does not use the file")
 
     def script(self, change: Change) -> str:
         return f"rm -f {self._copies}\n"

@@ -203,10 +203,10 @@ def stored(hosts: Hosts) -> CheckOutcome:
                     text = f"the test image {repository}:{version} was removed, or never pushed: {error.message}"
                     if hosts.mode is Mode.APPLY and hosts.targets.selected is not None:
                         return CheckOutcome.not_evaluated(f"{NOT_SELECTED}: the push; {text}")
-                    return CheckOutcome(False, text, hint="run this in mode apply: it pushes the image", final=True)
+                    return CheckOutcome(False, text, hint="apply chapter 7, which pushes the image", final=True)
             else:
                 return _check_complete(hosts, manifest, version)
-    return CheckOutcome.not_evaluated("no archive shows which image was pushed, and the registry has none of `images`")
+    return CheckOutcome.not_evaluated("the test image is unknown, and the registry has none of the declared images")
 
 
 def _check_complete(hosts: Hosts, manifest: Manifest, version: str) -> CheckOutcome:
@@ -413,7 +413,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
         manifest = registry.manifest(repository, version)
     if manifest.digest != digest:
         text = f"pushed {digest}, the registry has {manifest.digest}"
-        raise _RoundTripFailed(text, "another client has pushed meanwhile: run it again")
+        raise _RoundTripFailed(text, "another client has pushed meanwhile: repeat this command")
     disk = on_disk(hosts, manifest, version)
     rows.append(_format_disk_row(hosts, disk))
     if disk.evaluated and not disk.holds:  # the pulls prove a storage that is not a directory

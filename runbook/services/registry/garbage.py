@@ -200,7 +200,9 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
             hint="omit `untagged`, or run an image from 2.7 on",
         )
     if output.status:
-        raise DryRunFailed(f"{host}: could not list the garbage: {mask(output.failure())}", "check the host, and rerun")
+        raise DryRunFailed(
+            f"{host}: could not list the garbage: {mask(output.failure())}", "check the host, then repeat this command"
+        )
     printed = output.stdout.partition("\nprinted\n")[2]
     if present.get("status") != "0":
         message = "\n".join(mask(printed + output.stderr).strip().splitlines()[-8:])
@@ -233,7 +235,7 @@ def _choose_fallback_hint(message: str) -> str:
     """Return the hint for a failed dry run if no damaged file was found."""
     if "invalid checksum digest" in message:
         return "look for a `link` file without a valid digest in the repository that the dry run printed last"
-    return "correct what the message names"
+    return "fix this error on the host, then repeat this command"
 
 
 def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> str:
@@ -519,7 +521,7 @@ class RunGarbageCollector(Step):
         if self.approved is not None and (new := sorted((manifests | blobs) - self.approved)):
             raise StepFailed(
                 f"{first(new, 1)} became garbage after the approval; nothing was removed",
-                "a tag was deleted or a push was interrupted in the meantime: run again and review the new list",
+                "a tag was deleted or a push was interrupted meanwhile: repeat this command and review the new list",
             )
         lines = [f"-manifest {digest}\n" for digest in sorted(manifests)]
         lines += [f"-blob {digest}\n" for digest in sorted(blobs)]

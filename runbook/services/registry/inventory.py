@@ -60,7 +60,7 @@ class RegistryInventory:
         """Raise StepFailed if there may be further images. `host` is the name of the registry's host."""
         if self.unlisted:
             reasons = first([f"{place}: {reason}" for place, reason in sorted(self.unlisted.items())], 3)
-            hint = f"repair the registry's directory on {host}, and run this again"
+            hint = f"repair the registry's directory on {host}, then repeat this command"
             raise StepFailed(f"{registry.endpoint.address} cannot list all its images: {reasons}", hint)
 
 

@@ -213,13 +213,17 @@ class RegistryContainer(ServiceContainer):
         inside = tuple(path for path in (settings.file, *paths.values()) if path and settings.mount_of(path) is None)
         edited = host.need(EditedPaths(inspected["Id"], inside)) if inside else frozenset()
         if settings.file in edited:
-            raise StepFailed(f"{settings.file} was edited inside {settings.container}: a new one would lose it", hint)
+            raise StepFailed(
+                f"{settings.file} was edited inside {settings.container}: a new container would lose it", hint
+            )
         for keys, path in paths.items():
             is_inside = path.startswith("/") and path in inside
             is_supplied = path.startswith(f"{FILES}/") and FILES in self.volumes
             is_lost = path in edited or self._gets_another_image(inspected, host)
             if is_inside and is_lost and not is_supplied:
-                message = f"{path} ({'.'.join(keys)}) exists only inside {settings.container}: a new one would lose it"
+                message = (
+                    f"{path} ({'.'.join(keys)}) exists only inside {settings.container}: a new container would lose it"
+                )
                 raise StepFailed(message, hint.replace(settings.file, path))
 
     def _require_same_images(self, change: Change, settings: RegistrySettings, host: HostFacts) -> Change:
@@ -230,8 +234,8 @@ class RegistryContainer(ServiceContainer):
         if (directory := settings.directory) is None:
             raise StepFailed(
                 f"{settings.problem}: a new container would not have them",
-                "save them with `runbook backup`, and go on only if it is complete: it will be the only copy. Then "
-                "remove the container, run this again, and restore them",
+                "save the images with `runbook backup`, and go on only if it is complete: it will be the only copy. "
+                "Then remove the container, repeat this command, and restore the images",
             )
         if not _is_copied(host, directory, target):
             raise StepFailed(

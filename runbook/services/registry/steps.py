@@ -544,24 +544,24 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if trust.problem:
             return (
                 f"could not determine which registries Docker trusts: {trust.problem}",
-                "make sure that the host and its Docker answer, then run again; nothing was changed",
+                "make sure that the host and its Docker answer, then repeat this command; nothing was changed",
             )
         if trust.unclear and trusts(trust.effective, self.registry) is self.secure:
             return (
                 f"{sources} sets {FLAG}, and the unit starts Docker through a shell: it is unknown whether Docker gets "
                 f"the flag, and with {KEY} in {SETTINGS} as well it would not start",
-                "make the unit start Docker directly (a drop-in with another ExecStart), then run again",
+                "make the unit start Docker directly (a drop-in with another ExecStart), then repeat this command",
             )
         if trust.settings_file != SETTINGS:
             return f"Docker reads {trust.settings_file} instead of {SETTINGS}", "remove --config-file from its unit"
         unverified = f"covers {self.registry}, and Docker does not verify the certificates of insecure registries"
         if self.secure and trusts(trust.flags, self.registry):
-            return f"{FLAG} in {sources} {unverified}", "remove the flag there, then run again"
+            return f"{FLAG} in {sources} {unverified}", "remove the flag there, then repeat this command"
         networks = [entry for entry in trust.listed or () if entry != self.registry and covers(entry, self.registry)]
         if self.secure and networks:
             return (
                 f"{networks[0]} in {KEY} of {SETTINGS} {unverified}",
-                "list the insecure registries individually instead of the network, then run again",
+                "list the insecure registries individually instead of the network, then repeat this command",
             )
         if trust.overridden_by and trust.flags and not trusts(trust.flags, self.registry):
             return (

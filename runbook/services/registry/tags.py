@@ -83,7 +83,7 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
             return None
         if state.used:
             raise StepFailed(
-                f"{self.label}: no host could pull {first(state.used, 5)} any more; nothing was deleted",
+                f"{self.label}: the cluster still needs {first(state.used, 5)}; nothing was deleted",
                 "give these apps or containers another image first",
             )
         others = [tag for tag in state.tags if tag != self.reference]

@@ -78,7 +78,7 @@ def _list_marathon_images(site: Site) -> Iterator[tuple[str, str]]:
             pods = marathon.pods()
     except ServiceError as error:
         message = f"could not determine which images the apps use: {mask(error.message)}"
-        raise StepFailed(message, "run this again when Marathon answers") from error
+        raise StepFailed(message, "repeat this command when Marathon answers") from error
     for app in map(MarathonApp.of, apps):
         yield f"app {app.id}", app.image
         yield from ((f"task {task.id} of app {app.id}", task.definition.image) for task in app.tasks if task.definition)
@@ -94,7 +94,7 @@ def _list_container_images(hosts: Hosts) -> Iterator[tuple[str, str]]:
             reason = state.problem or "Docker does not answer"
             error = StepFailed(
                 f"could not determine which images the containers on {host} use: {reason}",
-                "run this again when it answers; if it is lost for good, remove it first (change_members)",
+                "repeat this command when it answers; if the host is lost for good, remove it first (change_members)",
             )
             error.keeps_hint = True
             raise error.blaming(host)

@@ -300,7 +300,7 @@ def test_an_image_in_use_is_not_deleted(cluster: Cluster, name: str) -> None:
     index = cluster.pusher.index("m", "list", [image], kind=DOCKER_LIST)
     address = cluster.address.replace("127.0.0.1", "node1")
     cluster.marathon.listed = [app(f"{address}/{name.replace('LIST', index['digest'])}")]
-    with pytest.raises(StepFailed, match=r"used by app /shop\) any more; nothing was deleted"):
+    with pytest.raises(StepFailed, match=r"used by app /shop\); nothing was deleted"):
         cluster.delete("m", "1")
     assert cluster.has("m", "1")
 

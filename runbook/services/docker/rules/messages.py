@@ -84,7 +84,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "no-socket-unit",
         r"(?i)no sockets found",
         "Docker is started with -H fd://, but docker.socket does not run",
-        "start docker.socket; if there is no such unit, remove -H fd:// from Docker's",
+        "start docker.socket; if there is no such unit, remove -H fd:// from docker.service",
         f"systemctl start docker.socket && {START}",
         source="Docker 1.11.2, docker/listeners/listeners_unix.go",
     ),

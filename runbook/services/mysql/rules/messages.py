@@ -35,7 +35,7 @@ KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
         "mysql.no-root-password",
         "no root password reached the image",
-        hint="chapter 6 writes the files with the passwords",
+        hint="apply chapter 6, which writes the password files",
         command=ApplyCommand(6),
         source=_IMAGE,
         pattern=re.compile(
@@ -142,7 +142,7 @@ KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
         "mysql.table-name-case",
         "lower_case_table_names differs from the value with which the data was initialised",
-        hint="give the image's configuration the value that the message shows for the data dictionary",
+        hint="in the image's configuration, set it to the value that the message shows for the data dictionary",
         on_host=LOG,
         source=_RECENT,
         pattern=re.compile(r"Different lower_case_table_names settings"),

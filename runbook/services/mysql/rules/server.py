@@ -67,7 +67,7 @@ DATA_DENIED = KnownCause(
 DATA_GONE = KnownCause(
     "mysql.data-gone",
     "the data of the running server is no longer in its directory",
-    hint="move or mount it back to {directory}, or take a backup now. Do not restart the server before: it would "
+    hint="move or mount it back to {directory}, or take a backup now. Until then do not restart the server: it would "
     "initialise an empty database",
     on_host="ls -la {directory} {directory}/..",
     source="docker-entrypoint.sh of docker-library/mysql",

@@ -63,7 +63,7 @@ ENDS = KnownCause(
 PAUSED = KnownCause(
     "container.paused",
     "container paused",
-    hint="let {container} continue, unless it was paused for a snapshot",
+    hint="unpause {container}, unless it was paused for a snapshot",
     on_host="docker unpause {container}",
     source=_SOURCE,
 )
@@ -106,7 +106,7 @@ SILENT = KnownCause(
 UNREACHABLE = KnownCause(
     "container.unreachable",
     "unreachable from this machine",
-    hint="it answers within {container}: open port {port} for this machine, or leave that port out of open_ports, so "
+    hint="the service answers inside {container}: open port {port} for this machine, or remove it from open_ports, so "
     "that it is reached through SSH",
     on_host="iptables -S",
     source="a request from this machine, compared with one within the container",

@@ -41,7 +41,7 @@ AT_START = (
     KnownCause(
         "registry.certificate-unusable",
         "it cannot use its certificate or key",
-        hint="write both again from registry.tls",
+        hint="apply chapter 7, which writes certificate and key again from registry.tls",
         command=APPLY,
         source=_SOURCE,
         pattern=re.compile(r"(?:fatal|FATA).*(?:tls: |open \S+\.pem: )"),

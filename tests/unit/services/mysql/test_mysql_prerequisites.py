@@ -108,7 +108,10 @@ def test_only_a_problem_that_no_section_repairs_fails_a_plan(host: DataHost, blo
 
 def test_memory_must_suffice() -> None:
     assert MySqlParameters().mem == 1024
-    assert judge(before(site=with_mysql(mem=128.0)), "memory")[:2] == (Severity.PROBLEM, "128 MB: it does not start")
+    assert judge(before(site=with_mysql(mem=128.0)), "memory")[:2] == (
+        Severity.PROBLEM,
+        "128 MB: too little for MySQL to start",
+    )
     assert judge(before(site=with_mysql(mem=256.0)), "memory")[0] is Severity.WARNING
     assert judge(before(), "memory")[:2] == (Severity.OK, "1024 MB")
 
@@ -347,7 +350,7 @@ def test_slave_of_the_data_must_have_room_and_the_hostname_of_the_constraint() -
     severity, text, hint = judge(before(slaves=slaves(mem=512)), "slave")
     assert severity is Severity.PROBLEM
     assert text.startswith("mem: 1024")
-    assert "the data ties MySQL to it" in hint
+    assert "which has MySQL's data" in hint
     severity, text, hint = judge(before(slaves=slaves().assign(host="node2.example.org")), "slave")
     assert (severity, text) == (Severity.PROBLEM, "the slave of node2 is not registered as 198.51.100.12")
     assert "chapter 3" in hint
