@@ -110,7 +110,7 @@ _METHODS = [
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
     (shared_facts, "astuple", functools.cache(shared_facts.astuple)),
     (store, "version", functools.cache(store.version)),
-    (configuration, "_files", _of_bytes(configuration._files)),
+    (configuration, "_parse_archive", _of_bytes(configuration._parse_archive)),
     (ProcessIdentity, "here", functools.cache(ProcessIdentity.here)),
 ]
 

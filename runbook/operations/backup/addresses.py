@@ -18,12 +18,12 @@ ENTRY = "hosts.json"
 
 def save_addresses(writer: BackupWriter, site: Site) -> None:
     """Add `ENTRY` to a backup."""
-    ips = zip(site.hosts, run_concurrently(_ip_or_name, site.hosts), strict=True)
+    ips = zip(site.hosts, run_concurrently(_resolve_or_keep_address, site.hosts), strict=True)
     hosts = {host.name: {"address": host.address, "ip": ip, "roles": list(host.roles)} for host, ip in ips}
     writer.add_json(ENTRY, hosts)
 
 
-def _ip_or_name(host: HostParameters) -> str:
+def _resolve_or_keep_address(host: HostParameters) -> str:
     try:
         return ip_of(host)
     except EndpointUnreachable:
@@ -47,7 +47,7 @@ class MovedAddresses:
         return cls({old: address for old, address in new.items() if old != address})
 
     def replace(self, text: str) -> str:
-        """Return a text with each whole old address replaced, once: two hosts may have swapped theirs."""
+        """Return `text` with the new address for each old one. One pass is made: two hosts may have swapped theirs."""
         if not self.new:
             return text
         pattern = rf"(?<![\w.-])({'|'.join(map(re.escape, self.new))})(?![\w-]|\.\w)"

@@ -48,7 +48,7 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
                     raise BackupError(f"{name}: {member.name!r} may lead out of its directory", "use another backup")
                 if member.issym():
                     links.add(path)
-                yield path, member, _pieces(archive, member, name) if member.isreg() else None
+                yield path, member, _read_content(archive, member, name) if member.isreg() else None
             while rest := cast("io.RawIOBase", archive.fileobj).read(_PIECE):  # a source reports its failure at its end
                 if rest.strip(b"\0"):
                     raise tarfile.ReadError("data follows its end")
@@ -62,12 +62,12 @@ def checked(
     """Yield an archive unchanged while it is parsed, and call `observe` with each member. Raises like `members`."""
     pending: list[bytes] = []
 
-    def tapped() -> Iterator[bytes]:
+    def record_chunks() -> Iterator[bytes]:
         for chunk in chunks:
             pending.append(chunk)
             yield chunk
 
-    for _, member, content in members(tapped(), name):
+    for _, member, content in members(record_chunks(), name):
         observe(member)
         while True:
             yield from pending
@@ -94,7 +94,7 @@ def counted(
     name: str,
     observe: Callable[[tarfile.TarInfo], None] = lambda member: None,
 ) -> Iterator[bytes]:
-    """Like `checked`, but also raise StepFailed if the archive lacks a file that the host had all the time.
+    """Yield an archive while it is parsed. Raises like `members`, and StepFailed if it lacks a file of the host.
 
     `read` starts a script that prints the output of `list_script`, and then the archive. Only if a listed file does not
     arrive is it started again, for its list alone: a file that was deleted, renamed or replaced meanwhile is no lack.
@@ -141,6 +141,7 @@ class _FileList:
             raise StepFailed(f"{self._name}: `find` did not list its files", _COUNT_HINT)
 
     def _read_records(self) -> Iterator[bytes]:
+        """Yield the NUL-terminated records up to the first empty one. Store the bytes after that in `rest`."""
         for chunk in self._chunks:
             data, start = self.rest + chunk, 0
             while (end := data.find(b"\0", start)) > start:
@@ -157,7 +158,7 @@ def extents(member: tarfile.TarInfo) -> list[tuple[int, int]]:
     return [(0, member.size)] if member.sparse is None else cast("list[tuple[int, int]]", member.sparse)
 
 
-def _pieces(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> Iterator[bytes]:
+def _read_content(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> Iterator[bytes]:
     """Yield the bytes after a header. `extractfile` would fill the holes, and raise errors of its own in the caller."""
     left = sum(length for _, length in extents(member))
     while left:
@@ -169,7 +170,7 @@ def _pieces(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str) -> Ite
 
 
 class _StrictHeader(tarfile.TarInfo):
-    """tarfile takes a header that is missing, cut or damaged for the end of the archive."""
+    """A header that raises if it is missing, cut or damaged. tarfile would take that for the end of the archive."""
 
     @classmethod
     def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
@@ -182,7 +183,7 @@ class _StrictHeader(tarfile.TarInfo):
 
 
 class ChunkReader(io.RawIOBase):
-    """Chunks as a file."""
+    """A readable file over an iterator of chunks."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self.chunks, self._rest = chunks, memoryview(b"")

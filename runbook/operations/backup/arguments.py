@@ -1,4 +1,4 @@
-"""What the operations on backups share: their arguments, and how they find a backup."""
+"""The arguments that the operations on backups share, and the search for the backup that they name."""
 
 from __future__ import annotations
 
@@ -46,21 +46,21 @@ _SELECTORS = {
 """For each argument that selects items: their part and their kinds."""
 
 
-def _parts(value: object) -> tuple[str, ...]:
+def _parse_part_names(value: object) -> tuple[str, ...]:
     known = [part.name for part in PARTS]
     if unknown := [name for name in names_in(value) if name not in known]:
         raise refusal(f"a backup has no part {', '.join(unknown)}", f"its parts are {', '.join(known)}")
     return names_in(value)
 
 
-def _identities(given: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
+def _fill_default_identity(given: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
     identity = backup_defaults(info).identity
     if given or identity is None:
         return given
     return (str(identity),)
 
 
-PartNames = Annotated[tuple[str, ...], PlainValidator(_parts), Metavar("PARTS")]
+PartNames = Annotated[tuple[str, ...], PlainValidator(_parse_part_names), Metavar("PARTS")]
 AppIds = Annotated[
     tuple[str, ...], PlainValidator(lambda value: tuple(dict.fromkeys(map(app_id, names_in(value))))), Metavar("APPS")
 ]
@@ -87,7 +87,7 @@ class BackupSource(OperationArguments):
     """The directory of the backups; by default, `backups.store` of the site."""
     backup: str = "last"
     """The beginning of a backup's name, or `last`: the newest one in which the wanted parts are whole."""
-    identities: Annotated[KeyFiles, AfterValidator(_identities)] = ()
+    identities: Annotated[KeyFiles, AfterValidator(_fill_default_identity)] = ()
     """Files with private keys, one of which decrypts the backup; by default, `backups.identity` of the site."""
     signers: InputFile = ""
     """An allowed signers file of ssh-keygen. With it, a backup is refused unless one of these keys signed it."""
@@ -108,21 +108,21 @@ class BackupSource(OperationArguments):
         selection: BackupSelection | None = None,
         choices: Choices | None = None,
     ) -> Backup:
-        """Return the backup: the one that `choices` have fixed, if any.
+        """Return the backup that `choices` have fixed, or else the one that the arguments name.
 
         Raises ParameterError if it is missing or foreign, or if key or signature do not fit.
         """
         store = self.store()
-        reference = self._reference(store, choices or Choices())
+        reference = self._choose_reference(store, choices or Choices())
         with about("backup"):
-            wanted = _wanted(store, self.of_site or site.name, selection or BackupSelection())
+            wanted = _build_item_filters(store, self.of_site or site.name, selection or BackupSelection())
             try:
                 backup = store.find(reference, self.of_site or site.name, parts, wanted)
             except BackupError:
                 readable, damaged = store.backups()
                 if reference == "last" and not damaged:
                     _refuse_other_sites(readable, self.of_site or site.name, site)
-                    _refuse_unknown(self.history(site), selection or BackupSelection())
+                    _refuse_unknown_items(self.history(site), selection or BackupSelection())
                 raise
         if (origin := backup.manifest.site) != (self.of_site or site.name):
             hint = f"if it is meant for {site.name}, name its site: --of-site {origin}"
@@ -134,8 +134,8 @@ class BackupSource(OperationArguments):
             backup.require([])
         return backup
 
-    def _reference(self, store: Store, choices: Choices) -> str:
-        """Return the name of the backup that is fixed, or else the argument. Raises ParameterError."""
+    def _choose_reference(self, store: Store, choices: Choices) -> str:
+        """Return the backup name that `choices` have fixed, or else the argument `backup`. Raises ParameterError."""
         fixed = choices.fixed.get(BACKUP)
         if fixed is None:
             if choices.plan and self.backup == "last":
@@ -162,11 +162,13 @@ class BackupSource(OperationArguments):
         if self.backup != "last":
             return []
         store = self.store()
-        return store.passed_over(backup, parts, _wanted(store, backup.manifest.site, selection or BackupSelection()))
+        return store.passed_over(
+            backup, parts, _build_item_filters(store, backup.manifest.site, selection or BackupSelection())
+        )
 
 
-def _wanted(store: Store, site: str, selection: BackupSelection) -> WantedItems:
-    """Return which items count for `last`. A data directory is selected through the apps that write to it."""
+def _build_item_filters(store: Store, site: str, selection: BackupSelection) -> WantedItems:
+    """Return, by part, a test for the items that `last` must have. A selected app selects its data directories."""
     if selection.data:
         saved = (backup.entry(name).facts for backup in store.readable(site) for name in backup.names("data/"))
         directories = {
@@ -185,8 +187,8 @@ def _refuse_other_sites(backups: Sequence[Backup], origin: str, site: Site) -> N
         refuse("backup", message, f"if they are meant for {site.name}, name their site: {options}")
 
 
-def _refuse_unknown(backups: Sequence[Backup], selection: BackupSelection) -> None:
-    """Raise ParameterError for a selected name that none of the backups with its part holds."""
+def _refuse_unknown_items(backups: Sequence[Backup], selection: BackupSelection) -> None:
+    """Raise ParameterError if a selected app, image, host, database or table is in none of the backups."""
     for argument, (part, kinds) in _SELECTORS.items():
         healths = [backup.manifest.health(part) for backup in backups if part in backup.manifest.parts]
         if not healths or any(health.unlisted for health in healths):

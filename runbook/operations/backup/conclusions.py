@@ -1,4 +1,4 @@
-"""What a backup and a restore end with."""
+"""Build the closing lines of a backup and of a restore."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
     verdict = f"✓ Backup {manifest.id} is complete: {size(manifest.size)}, {new}."
     if not manifest.complete:
         verdict = ""  # the failure names the backup
-    return Conclusion(verdict, [*part_lines(rows), *not_saved(_uncovered(manifest))], covers_changes=True)
+    return Conclusion(verdict, [*part_lines(rows), *not_saved(_summarize_uncovered(manifest))], covers_changes=True)
 
 
-def _uncovered(manifest: BackupManifest) -> list[str]:
-    """Return what a backup does not cover, with one text for all parts, and one for all software without an RPM."""
+def _summarize_uncovered(manifest: BackupManifest) -> list[str]:
+    """Return the texts on what a backup lacks. Unselected parts share one text, as does software without an RPM."""
     parts, packages, others = [], [], []
     for text in manifest.uncovered:
         if text.startswith(UNSELECTED):
@@ -67,12 +67,12 @@ def _uncovered(manifest: BackupManifest) -> list[str]:
 
 
 def restored_lines(done: Mapping[str, Sequence[Difference]], failed: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return what a restore has done to each part of `failed`, which has the items that still differ."""
+    """Return the closing lines of a restore. By part, `done` has the changes, `failed` the unrestored items."""
     rows = []
     for part, left in failed.items():
         items: dict[str, list[str]] = {}
         for item in done.get(part, ()):
-            items.setdefault(_verb(item), []).append(item.subject)
+            items.setdefault(_choose_verb(item), []).append(item.subject)
         rows += [("●", part, f"{verb} {first(list(dict.fromkeys(names)), NAMED)}") for verb, names in items.items()]
         if left:
             rows.append(("✗", part, f"not restored: {first(left, NAMED)}"))
@@ -81,7 +81,7 @@ def restored_lines(done: Mapping[str, Sequence[Difference]], failed: Mapping[str
     return part_lines(rows)
 
 
-def _verb(item: Difference) -> str:
+def _choose_verb(item: Difference) -> str:
     if item.drops:
         return "dropped"
     return "replaced" if item.overwrites else "restored"

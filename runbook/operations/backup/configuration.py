@@ -78,7 +78,7 @@ def known_paths(site: Site) -> tuple[str, ...]:
     return (
         *(f"{directory}/{name}" for directory in ("/etc", "/etc/default") for name in (*_MESOS, "marathon")),
         *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in _UNITS for suffix in ("", ".d")),
-        *(site.zookeeper.conf_dir, _myid(site), marathon.ENVIRONMENT, packagings.OPTIONS),
+        *(site.zookeeper.conf_dir, _build_myid_path(site), marathon.ENVIRONMENT, packagings.OPTIONS),
         *("/etc/docker", "/etc/default/docker", *(path for path in docker.PATHS if "sysconfig" in path)),
         *(REGISTRY_FILES, PASSWORDS, site.syslog.config, rotation_path(site)),
     )
@@ -138,23 +138,26 @@ class ConfigurationPart(RestorablePart):
     name = "configuration"
 
     def preview(self) -> str:
-        hosts = self._selected()
+        hosts = self._select_hosts()
         counts: list[int] = []
-        lacks = _failures(lambda host: counts.append(len(self._current(host).files)), hosts)
-        return f"{plural(sum(counts), 'path')} on {_described(len(counts), lacks)}"
+        lacks = _read_hosts_concurrently(lambda host: counts.append(len(self._read_current(host).files)), hosts)
+        return f"{plural(sum(counts), 'path')} on {_describe_hosts(len(counts), lacks)}"
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         previous = writer.previous(self.name)
-        return self._save(writer, self._selected(), {*previous.holds, *previous.lacks} if previous else ())
+        return self._save_hosts(writer, self._select_hosts(), {*previous.holds, *previous.lacks} if previous else ())
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
         assert isinstance(plan, ConfigurationPlan)
-        return self._save(writer, list(self.hosts.only(*plan.steps)))
+        return self._save_hosts(writer, list(self.hosts.only(*plan.steps)))
 
-    def _save(
+    def _save_hosts(
         self, writer: BackupWriter, hosts: Sequence[HostParameters], expected: Collection[str] = ()
     ) -> dict[str, Any]:
-        """Save these hosts. The target of a link is lacking if it is gone, and among the `expected` items."""
+        """Add the configuration archive of each host to `writer`, and return the part's summary.
+
+        A link's target counts as lacking if it is gone, and is among the `expected` items.
+        """
         targets: list[str] = []
         unknown: list[str] = []
         containers: dict[str, str] = {}
@@ -162,9 +165,15 @@ class ConfigurationPart(RestorablePart):
         unsaved: dict[str, list[str]] = {}
 
         def save_host(host: HostParameters) -> None:
+            """Add one host's entries to `writer`, and collect what was saved and missed for the summary."""
             files = start_files(self.hosts, host)
-            archive = self._read(host, files.paths)
-            writer.add(_entry(host), archive.chunks, links=archive.links.saved, private=sorted(archive.links.private))
+            archive = self._read_archive(host, files.paths)
+            writer.add(
+                _name_archive_entry(host),
+                archive.chunks,
+                links=archive.links.saved,
+                private=sorted(archive.links.private),
+            )
             for link, target in archive.links.targets.items():
                 item = f"target {host.name}:{target}"
                 if link in archive.links.saved:
@@ -174,27 +183,27 @@ class ConfigurationPart(RestorablePart):
             for text in self._find_unsaved(host, archive):
                 unsaved.setdefault(text, []).append(host.name)
             if files.containers:
-                writer.add_json(_containers_entry(host), files.containers)
+                writer.add_json(_name_containers_entry(host), files.containers)
             if files.containers or files.lack:
                 containers[f"containers of {host.name}"] = files.lack
             unknown.extend(f"{daemon} on {host.name}" for daemon in files.unknown)
             if files.problem:
                 unread[f"start files of {host.name}"] = files.problem
 
-        lacks = _failures(save_host, hosts)
+        lacks = _read_hosts_concurrently(save_host, hosts)
         writer.uncovered += [f"on {first(sorted(on), 5)}: {text}" for text, on in sorted(unsaved.items())]
-        names = [host.name for host in hosts if _item(host.name) not in lacks]
+        names = [host.name for host in hosts if _name_host_item(host.name) not in lacks]
         lacks |= {item: lack for item, lack in sorted(containers.items()) if lack}
-        text = _described(len(names), lacks)
+        text = _describe_hosts(len(names), lacks)
         if unknown:
             text += f"; could not determine the start files of {first(sorted(unknown), 5)}"
         lacks |= unread
-        holds = {*map(_item, names), *containers, *targets} - lacks.keys()
+        holds = {*map(_name_host_item, names), *containers, *targets} - lacks.keys()
         summary = {"text": text, "hosts": names, "holds": sorted(holds)}
         return {**summary, "lacks": lacks} if lacks else summary
 
     def _find_unsaved(self, host: HostParameters, archive: _HostArchive) -> Iterator[str]:
-        """Name what the saved files refer to, and the archive lacks. Raises HostUnreachable."""
+        """Describe the files that the saved ones link to or name, but the archive lacks. Raises HostUnreachable."""
         yield from (f"the target of the link {link}: {reason}" for link, reason in archive.links.unsaved.items())
         seen, _ = follow_links(archive.files, archive.links.saved, known_paths(self.site.on(host)))
         texts = (file.content for file in archive.files.values())
@@ -205,11 +214,11 @@ class ConfigurationPart(RestorablePart):
             yield f"possibly other files that the configuration names: {error.message}"
 
     def needs(self, backup: Backup) -> list[str]:
-        return [_entry(host) for host in self._restored(backup)]
+        return [_name_archive_entry(host) for host in self._select_saved_hosts(backup)]
 
     def plan(self, backup: Backup) -> ConfigurationPlan:
-        hosts = self._restored(backup)
-        plans = run_concurrently(lambda host: self._plan_of(backup, host), hosts)
+        hosts = self._select_saved_hosts(backup)
+        plans = run_concurrently(lambda host: self._plan_host(backup, host), hosts)
         differences = tuple(difference for plan in plans for difference in plan.differences)
         noted: dict[str, list[str]] = {}  # after a move, all hosts have the same dozen
         for host, plan in zip(hosts, plans, strict=True):
@@ -217,8 +226,8 @@ class ConfigurationPart(RestorablePart):
                 noted.setdefault(note, []).append(host.name)
         notes: list[str] = [Note(f"{', '.join(names)}: {note}", Note.of(note).level) for note, names in noted.items()]
         notes += [
-            Note.warning(f"{_lacking(backup, host)}; it is left as it is")
-            for host in self._selected()
+            Note.warning(f"{_describe_unsaved_host(backup, host)}; it is left as it is")
+            for host in self._select_hosts()
             if host not in hosts
         ]
         question = "write the saved configuration; each daemon reads it at its next start"
@@ -235,23 +244,24 @@ class ConfigurationPart(RestorablePart):
             if not isinstance(error.result, ApplyResult):
                 raise
             # The first result of a host has the cause.
-            return {_item(result.host): result.summary for result in reversed(error.result.having(*BAD))}
+            return {_name_host_item(result.host): result.summary for result in reversed(error.result.having(*BAD))}
         return {}
 
-    def _plan_of(self, backup: Backup, host: HostParameters) -> ConfigurationPlan:
-        archived = _files(backup.chunks(_entry(host)), _entry(host))
+    def _plan_host(self, backup: Backup, host: HostParameters) -> ConfigurationPlan:
+        """Compare a host's configuration with the backup. Return the differences, notes, and steps that restore it."""
+        archived = _parse_archive(backup.chunks(_name_archive_entry(host)), _name_archive_entry(host))
         try:
-            now = self._current(host)
+            now = self._read_current(host)
         except ARCHIVE_ERRORS as error:
-            return ConfigurationPlan((_unreadable(host, error),))
+            return ConfigurationPlan((_build_unreadable_row(host, error),))
         known = known_paths(self.site.on(host))
-        facts = backup.manifest.entries[_entry(host)].facts
+        facts = backup.manifest.entries[_name_archive_entry(host)].facts
         links = facts.get("links", {})
         saved, saved_places = follow_links(archived, links, known)
         # Only a link that leads where it led is written through. Any other one may lead anywhere.
         unchanged = {link: target for link, target in now.links.targets.items() if links.get(link) == target}
         current, places = follow_links(now.files, unchanged, known)
-        myid = saved.get(PurePosixPath(_myid(self.site.on(host))))
+        myid = saved.get(PurePosixPath(_build_myid_path(self.site.on(host))))
         identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
         differences, notes = [], []
         steps: dict[str, File | Directory] = {}
@@ -274,7 +284,7 @@ class ConfigurationPart(RestorablePart):
                     notes.append(f"{path} keeps its members and addresses")
             if objection:
                 notes.append(f"{path} is left alone: {objection}")
-            elif obstacle := _obstacle(path, wanted, current):
+            elif obstacle := _find_obstacle(path, wanted, current):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif is_private and is_elsewhere and present is None:  # its own mode may not protect it
                 obstacle = f"it was a link to {origin}, in a private directory; create both, and restore again"
@@ -289,64 +299,64 @@ class ConfigurationPart(RestorablePart):
                 if (parent := str(place.parent)) in now.links.missing_directories:
                     owner, group = wanted.attributes["owner"], wanted.attributes["group"]
                     steps.setdefault(parent, Directory(parent, owner=owner, group=group))
-                steps[str(place)] = _step(place, wanted, is_secret)
-                differences.append(_difference(host, path, place, wanted, present, is_secret))
+                steps[str(place)] = _build_step(place, wanted, is_secret)
+                differences.append(_build_difference(host, path, place, wanted, present, is_secret))
         for link in sorted(now.links.targets.keys() & now.links.unsaved.keys() - links.keys()):
             notes.append(Note.warning(f"the target of {link} is missing, in this backup too; try an earlier one"))
-        if _containers_entry(host) in backup.manifest.entries:
+        if _name_containers_entry(host) in backup.manifest.entries:
             notes.append("containers of daemons are left alone; `runbook backup extract` writes their definitions")
-        if kept := _added_files(saved, current, known):
+        if kept := _list_added_files(saved, current, known):
             notes.append(f"files that are not in the backup are kept: {first(kept, 20)}")
         return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: list(steps.values())})
 
-    def _selected(self) -> list[HostParameters]:
+    def _select_hosts(self) -> list[HostParameters]:
         if unknown := set(self.selection.hosts) - {host.name for host in self.site.hosts}:
             raise BackupError(f"the site has no host {min(unknown)}", "use the names of the parameter file")
         return [host for host in self.hosts if not self.selection.hosts or host.name in self.selection.hosts]
 
-    def _restored(self, backup: Backup) -> list[HostParameters]:
+    def _select_saved_hosts(self, backup: Backup) -> list[HostParameters]:
         """Return the selected hosts that the backup has. Raises BackupError if it lacks one that was named."""
-        lacking = [host for host in self._selected() if _entry(host) not in backup.manifest.entries]
+        lacking = [host for host in self._select_hosts() if _name_archive_entry(host) not in backup.manifest.entries]
         if lacking and self.selection.hosts:
-            raise BackupError(_lacking(backup, lacking[0]), "use another backup")
-        return [host for host in self._selected() if host not in lacking]
+            raise BackupError(_describe_unsaved_host(backup, lacking[0]), "use another backup")
+        return [host for host in self._select_hosts() if host not in lacking]
 
-    def _archive(self, host: HostParameters, more: Iterable[str]) -> Iterator[bytes]:
+    def _stream_archive(self, host: HostParameters, more: Iterable[str]) -> Iterator[bytes]:
         session, script = self.hosts.session(host.name), archive_script(self.site.on(host), more, listed=True)
         name = f"the configuration of {host.name}"
         return counted(lambda: read_stream(session, script, "read the configuration"), name)
 
-    def _current(self, host: HostParameters) -> _HostArchive:
-        return self._read(host, start_files(self.hosts, host).paths)
+    def _read_current(self, host: HostParameters) -> _HostArchive:
+        return self._read_archive(host, start_files(self.hosts, host).paths)
 
-    def _read(self, host: HostParameters, more: Sequence[str]) -> _HostArchive:
-        """Read the archive of a host; again with the targets of its links, if it has any. Raises `ARCHIVE_ERRORS`."""
+    def _read_archive(self, host: HostParameters, more: Sequence[str]) -> _HostArchive:
+        """Read a host's archive, and again for each level of link targets that it lacks. Raises `ARCHIVE_ERRORS`."""
         links, roots = LinkTargets(list_data_directories(self.site)), known_paths(self.site.on(host))
         for depth in itertools.count():
-            chunks = list(self._archive(host, sorted({*more, *links.saved.values()})))
-            files = _files(chunks, f"the configuration of {host.name}")
-            found = [path for path, file in files.items() if file.kind.startswith(_LINK)]
-            found = [path for path in found if is_below(path, (*roots, *links.saved.values()))]
-            if depth == DEEPEST or not links.add(self.hosts.reading(host.name), found, roots):
+            chunks = list(self._stream_archive(host, sorted({*more, *links.saved.values()})))
+            files = _parse_archive(chunks, f"the configuration of {host.name}")
+            link_paths = [path for path, file in files.items() if file.kind.startswith(_LINK)]
+            link_paths = [path for path in link_paths if is_below(path, (*roots, *links.saved.values()))]
+            if depth == DEEPEST or not links.add(self.hosts.reading(host.name), link_paths, roots):
                 break
-        links.leave(found)
+        links.leave(link_paths)
         return _HostArchive(chunks, files, links)
 
 
-def _entry(host: HostParameters) -> str:
+def _name_archive_entry(host: HostParameters) -> str:
     return f"configuration/{host.name}.tar"
 
 
-def _containers_entry(host: HostParameters) -> str:
+def _name_containers_entry(host: HostParameters) -> str:
     return f"configuration/{host.name}.containers.json"
 
 
-def _item(host: str) -> str:
+def _name_host_item(host: str) -> str:
     return f"host {host}"
 
 
-def _failures(read: Callable[[HostParameters], None], hosts: Sequence[HostParameters]) -> dict[str, str]:
-    """Call `read` for all hosts at once, and return the reason for each that failed, by its item."""
+def _read_hosts_concurrently(read: Callable[[HostParameters], None], hosts: Sequence[HostParameters]) -> dict[str, str]:
+    """Call `read` for all hosts at once. Return the error message of each host that failed, by its item name."""
 
     def attempt(host: HostParameters) -> tuple[str, str] | None:
         try:
@@ -354,26 +364,27 @@ def _failures(read: Callable[[HostParameters], None], hosts: Sequence[HostParame
         except StoreFull:
             raise
         except ARCHIVE_ERRORS as error:
-            return _item(host.name), error.message
+            return _name_host_item(host.name), error.message
         return None
 
     return dict(filter(None, run_concurrently(attempt, hosts)))
 
 
-def _described(count: int, lacks: Mapping[str, str]) -> str:
+def _describe_hosts(count: int, lacks: Mapping[str, str]) -> str:
     return plural(count, "host") + (f"; without {first(list(lacks), 5)}" if lacks else "")
 
 
-def _lacking(backup: Backup, host: HostParameters) -> str:
-    reason = backup.manifest.parts.get(ConfigurationPart.name, {}).get("lacks", {}).get(_item(host.name))
+def _describe_unsaved_host(backup: Backup, host: HostParameters) -> str:
+    reason = backup.manifest.parts.get(ConfigurationPart.name, {}).get("lacks", {}).get(_name_host_item(host.name))
     return f"backup {backup.id} has no configuration of {host.name}" + (f" ({reason})" if reason else "")
 
 
-def _myid(site: Site) -> str:
+def _build_myid_path(site: Site) -> str:
     return f"{site.zookeeper.data_dir}/myid"
 
 
-def _files(chunks: Iterable[bytes], name: str) -> Files:
+def _parse_archive(chunks: Iterable[bytes], name: str) -> Files:
+    """Return the members of a tar archive by absolute path. Only regular files up to `_LARGEST` keep their content."""
     files = {}
     for path, member, content in members(chunks, name):
         owner, group = member.uname or str(member.uid), member.gname or str(member.gid)
@@ -391,8 +402,8 @@ def _files(chunks: Iterable[bytes], name: str) -> Files:
     return files
 
 
-def _obstacle(path: PurePosixPath, wanted: ArchivedFile, current: Files) -> str | None:
-    """Return what is in the way if the host has something else at a path, or a link on the way to it."""
+def _find_obstacle(path: PurePosixPath, wanted: ArchivedFile, current: Files) -> str | None:
+    """Describe the obstacle if `path` or a parent is now another kind of file, such as a link; else return None."""
     for place, kind in ((path, wanted.kind), *((parent, "directory") for parent in path.parents)):
         if place in current and current[place].kind != kind:
             return f"{place} is a {current[place].kind}, and was a {kind}; move it away, and restore again"
@@ -400,19 +411,19 @@ def _obstacle(path: PurePosixPath, wanted: ArchivedFile, current: Files) -> str 
 
 
 def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
-    """Return whether a content is never shown. A flag's file has the bare value, which no pattern would mask."""
+    """Return whether a file's content must be hidden. A flag file has the bare value, which no pattern would mask."""
     is_private = any(file and not int(file.attributes["mode"], 8) & 0o004 for file in files)
     return is_private or names_secret_file(path.name)
 
 
-def _step(place: PurePosixPath, wanted: ArchivedFile, is_secret: bool) -> File | Directory:
+def _build_step(place: PurePosixPath, wanted: ArchivedFile, is_secret: bool) -> File | Directory:
     mode, owner, group = (wanted.attributes[name] for name in ("mode", "owner", "group"))
     if wanted.kind == "directory":
         return Directory(str(place), mode, owner, group)
     return File(str(place), wanted.content, mode, owner, group, secret=is_secret)
 
 
-def _difference(
+def _build_difference(
     host: HostParameters,
     path: PurePosixPath,
     place: PurePosixPath,
@@ -420,6 +431,7 @@ def _difference(
     present: ArchivedFile | None,
     is_secret: bool,
 ) -> Difference:
+    """Return the plan's row for a file or directory that differs, with its diff. Secret content is hidden."""
     attributes = compare_values(present.attributes if present else {}, wanted.attributes)
     content = ""
     if wanted.kind == "file" and (present is None or present.content != wanted.content):
@@ -438,14 +450,14 @@ def _difference(
     return Difference(host.name, str(path), summary, diff, overwrites=present is not None, waits=True)
 
 
-def _unreadable(host: HostParameters, error: RunbookError) -> Difference:
+def _build_unreadable_row(host: HostParameters, error: RunbookError) -> Difference:
     is_dead = isinstance(error, HostUnreachable)
     action = "bring the host back or replace it" if is_dead else "repair that, or move the file away"
     reason = f"{error.message}; {action}, then restore with --hosts {host.name}"
-    return Difference(host.name, _item(host.name), "cannot be read", obstacle=reason)
+    return Difference(host.name, _name_host_item(host.name), "cannot be read", obstacle=reason)
 
 
-def _added_files(
+def _list_added_files(
     saved: Mapping[PurePosixPath, ArchivedFile], current: Mapping[PurePosixPath, ArchivedFile], known: Sequence[str]
 ) -> list[str]:
     """Return the files below the `known` paths that the backup does not have."""

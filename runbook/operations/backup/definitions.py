@@ -1,4 +1,4 @@
-"""What a backup keeps of a daemon's container, so that an operator can create it again. It may contain secrets."""
+"""Read the definition of a daemon's container, so that an operator can create it again. It may contain secrets."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def definition(host: HostFacts, container: DaemonContainer) -> dict[str, Any]:
     if fields.get("Mounts"):
         fields["Mounts"] = sorted(fields["Mounts"], key=lambda mount: mount["Destination"])  # Docker's order varies
     texts = {}
-    for file in _zookeeper_files(host, container):
+    for file in _read_zookeeper_files(host, container):
         if file.kind == "file" and file.content is not None:
             texts[re.sub(r"^/proc/\d+/root", "", file.path)] = file.content.decode(errors="replace")
     return {"container": fields, "files": texts}
@@ -43,7 +43,8 @@ def mounted_settings(host: HostFacts, container: DaemonContainer) -> Iterator[st
             yield file.path
 
 
-def _zookeeper_files(host: HostFacts, container: DaemonContainer) -> list[HostFile]:
+def _read_zookeeper_files(host: HostFacts, container: DaemonContainer) -> list[HostFile]:
+    """Return a ZooKeeper container's zoo.cfg, myid, dynamic configuration, and other files of its conf directory."""
     if container.zoo_cfg is None or container.process is None:
         return []
     directory = posixpath.dirname(container.zoo_cfg)

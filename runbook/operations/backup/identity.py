@@ -1,4 +1,4 @@
-"""Which saved files would give a host a wrong identity, old addresses, or the members of another time.
+"""Find the saved files that would give a host a wrong identity, old addresses, or an outdated list of members.
 
 The chapters write these from the parameters. Sources: the flags of Mesos and Marathon; 'Clustered (Multi-Server) Setup'
 of ZooKeeper's guide; Docker's key.json, from which an engine takes its id.
@@ -65,10 +65,10 @@ class HostIdentity:
 
     def merged_zoo_cfg(self, saved: bytes, current: bytes) -> bytes:
         """Return the current zoo.cfg with the saved settings, except those of members and those with old addresses."""
-        settings = {key: line for line in saved.splitlines() if (key := _key(line))}
+        settings = {key: line for line in saved.splitlines() if (key := _parse_setting_name(line))}
         bound = {key for key, line in settings.items() if self._has_old_address(line.decode(errors="replace"))}
         wanted = {key: line for key, line in settings.items() if not (key in bound or _ENSEMBLE_SETTING.fullmatch(key))}
-        lines = [wanted.get(_key(line), line) for line in current.splitlines()]
+        lines = [wanted.get(_parse_setting_name(line), line) for line in current.splitlines()]
         lines += [line for line in wanted.values() if line not in lines]
         return current if lines == current.splitlines() else b"".join(line + b"\n" for line in lines)
 
@@ -76,7 +76,7 @@ class HostIdentity:
         return self.old.replace(text) != text
 
 
-def _key(line: bytes) -> str:
+def _parse_setting_name(line: bytes) -> str:
     """Return the name that a line of zoo.cfg sets; empty for a comment."""
     match = re.match(rb"\s*([\w.-]+)\s*=", line)
     return match[1].decode() if match else ""

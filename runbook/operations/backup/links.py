@@ -1,4 +1,4 @@
-"""What the configuration of a host refers to: the targets of its symbolic links, and the files that it names."""
+"""Find the files to which a host's configuration refers: the targets of its symbolic links, and paths that it names."""
 
 from __future__ import annotations
 
@@ -62,11 +62,11 @@ class LinkTargets:
 
     @property
     def saved(self) -> dict[str, str]:
-        """Those of `targets` that the archive gets."""
+        """The links and targets that are saved in the archive."""
         return {link: target for link, target in self.targets.items() if link not in self.unsaved}
 
     def add(self, host: HostFacts, links: Iterable[PurePosixPath], roots: Collection[str]) -> bool:
-        """Resolve the links that are new, and return whether the archive needs further paths.
+        """Resolve and record the links that are new. Return whether the archive needs further paths.
 
         `roots` are the paths that are always saved. Raises FactUnknown, and the errors of a connection.
         """
@@ -79,16 +79,19 @@ class LinkTargets:
             if is_below(target, (*roots, *_OF_KERNEL)):
                 continue
             try:
-                self._add(host, link, target, roots)
+                self._record_target(host, link, target, roots)
             except FactUnknown as error:  # a large tree may take too long to measure
                 self.unsaved[str(link)] = f"{target}, which could not be examined: {error.message}"
         return set(self.saved.values()) != before
 
     def leave(self, links: Iterable[PurePosixPath]) -> None:
-        """Name the links that are new as not followed."""
+        """Record the links that are not resolved yet as unsaved, because they are nested too deeply."""
         self.unsaved |= {str(link): f"it is behind {DEEPEST} other links" for link in set(links) - self._seen}
 
-    def _add(self, host: HostFacts, link: PurePosixPath, target: PurePosixPath, roots: Collection[str]) -> None:
+    def _record_target(
+        self, host: HostFacts, link: PurePosixPath, target: PurePosixPath, roots: Collection[str]
+    ) -> None:
+        """Examine a link's target on the host, and record it as one to save, or why it is not saved."""
         file = host.value(PathStatus(str(target)))
         if is_below(target, (*_VOLATILE, *self.data)) or is_log(str(target)) or is_log(f"{target}/"):
             self.unsaved[str(link)] = f"{target}, which holds logs or data"

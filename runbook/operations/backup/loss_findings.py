@@ -59,7 +59,7 @@ def report_losses(
 
 
 def _describe_losses(losses: Sequence[StoredLoss], backups: Sequence[Backup]) -> str:
-    """Return all losses that one command accepts. If there are several, each names the copy that it would release."""
+    """Describe the losses that one command accepts. If there are several, name the copy that each one protects."""
     texts = []
     for loss in losses:
         text = f"{loss.text} in {loss.found_in}"

@@ -1,4 +1,4 @@
-"""Notice that a store of backups is gone, as when its disk is not mounted. Only the records know that it existed."""
+"""Detect from the records that a store of backups is gone, as when its disk is not mounted."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ def find_last_record(outputs: Path, site: str, root: Path) -> str | None:
 
 
 def _find_store(history: History) -> Path | None:
+    """Return the path of the store to which a record's run saved a backup; None if it saved none."""
     if path := history.stored.get((OPERATION, STORE)):
         return Path(path)
     if (OPERATION, "backup") not in history.stored:

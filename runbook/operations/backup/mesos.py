@@ -1,4 +1,4 @@
-"""What the operator has set in Mesos: the maintenance schedule and the quotas.
+"""Save and restore the operator's settings in Mesos: the maintenance schedule and the quotas.
 
 The rest of the masters' replicated log is the list of slaves, which register again by themselves.
 
@@ -59,33 +59,33 @@ class MesosSettings(RestorablePart):
         return bool(self.site.having("mesos_master"))
 
     def preview(self) -> str:
-        return _described(self._current())
+        return _describe_settings(self._fetch_settings())
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        settings = self._current()
+        settings = self._fetch_settings()
         writer.add_json(ENTRY, settings)
-        holds = [f"maintenance of {name}" for name in _by_machine(settings["windows"])]
+        holds = [f"maintenance of {name}" for name in _split_windows_by_machine(settings["windows"])]
         holds += [f"quota of {role}" for role in settings["quotas"]]
-        return {"text": _described(settings), "holds": sorted(holds)}
+        return {"text": _describe_settings(settings), "holds": sorted(holds)}
 
     def plan(self, backup: Backup) -> RestorePlan:
-        saved, current = backup.json(ENTRY), self._current()
+        saved, current = backup.json(ENTRY), self._fetch_settings()
         moved = MovedAddresses.of(backup, self.site)
         desired, scheduled = (
-            _by_machine(json.loads(moved.replace(json.dumps(saved["windows"])))),
-            _by_machine(current["windows"]),
+            _split_windows_by_machine(json.loads(moved.replace(json.dumps(saved["windows"])))),
+            _split_windows_by_machine(current["windows"]),
         )
         windows = {name: window for name, window in desired.items() if scheduled.get(name) != window}
         quotas = {
             role: quota for role, quota in saved["quotas"].items() if not _is_set(quota, current["quotas"].get(role))
         }
         differences = [
-            *(_difference(f"maintenance of {name}", scheduled.get(name), windows[name]) for name in windows),
-            *(_difference(f"quota of {role}", current["quotas"].get(role), quotas[role]) for role in quotas),
+            *(_build_difference(f"maintenance of {name}", scheduled.get(name), windows[name]) for name in windows),
+            *(_build_difference(f"quota of {role}", current["quotas"].get(role), quotas[role]) for role in quotas),
         ]
         table = pd.DataFrame([(item.subject, item.summary) for item in differences], columns=["setting", "change"])
         question = "change these settings of Mesos, which may then withhold resources from Marathon"
-        down = [_machine(machine) for machine in saved["down"] if machine not in current["down"]]
+        down = [_name_machine(machine) for machine in saved["down"] if machine not in current["down"]]
         return _MesosPlan(
             tuple(differences),
             (GateRequest(RESTORE_MESOS, question, table),) if differences else (),
@@ -102,14 +102,15 @@ class MesosSettings(RestorablePart):
             leader = masters.leader()
             if plan.windows is not None:
                 machines = [item.subject for item in plan.differences if item.subject.startswith("maintenance ")]
-                with _failing_alone(machines, failures):
+                with _record_refusal(machines, failures):
                     leader.endpoint.request("POST", SCHEDULE, body={"windows": plan.windows})
             for role, quota in plan.quotas.items():
-                with _failing_alone([f"quota of {role}"], failures):
+                with _record_refusal([f"quota of {role}"], failures):
                     _set_quota(leader, role, quota, exists=role in plan.replaced)
         return failures
 
-    def _current(self) -> Json:
+    def _fetch_settings(self) -> Json:
+        """Return the leading master's maintenance windows, machines that are down, and quotas. Raises NoLeader."""
         with masters_of(self.site) as masters:
             leader = masters.leader()
             _require_recovered(leader)
@@ -119,15 +120,15 @@ class MesosSettings(RestorablePart):
             settings = {
                 "windows": endpoint.get(SCHEDULE).json().get("windows", []),
                 "down": endpoint.get("/master/maintenance/status").json().get("down_machines", []),
-                "quotas": _by_role(quotas),
+                "quotas": _parse_quotas(quotas),
             }
             _require_recovered(leader)
         return settings
 
 
 @contextmanager
-def _failing_alone(items: list[str], failures: dict[str, str]) -> Iterator[None]:
-    """Enter a refusal of the master in `failures`, as the reason for these items."""
+def _record_refusal(items: list[str], failures: dict[str, str]) -> Iterator[None]:
+    """Catch a refusal of the master, and store its message in `failures` for each of `items`."""
     try:
         yield
     except SILENT:
@@ -143,32 +144,32 @@ def _require_recovered(leader: MesosMaster) -> None:
         raise NoLeader(message, "wait until a master leads, and run this again")
 
 
-def _described(settings: Json) -> str:
-    machines, quotas = len(_by_machine(settings["windows"])), len(settings["quotas"])
+def _describe_settings(settings: Json) -> str:
+    machines, quotas = len(_split_windows_by_machine(settings["windows"])), len(settings["quotas"])
     return f"{plural(machines, 'machine')} in the maintenance schedule, {plural(quotas, 'quota')}"
 
 
-def _difference(subject: str, current: Json | None, saved: Json) -> Difference:
+def _build_difference(subject: str, current: Json | None, saved: Json) -> Difference:
     """Return a difference with both values, so that a value that is set during the restore is saved too."""
     exists = current is not None
     diff = before_after({subject: (json.dumps(current) if exists else ABSENT, json.dumps(saved))})
     return Difference("mesos", subject, "replace" if exists else "set", diff, overwrites=exists)
 
 
-def _machine(machine: Json) -> str:
+def _name_machine(machine: Json) -> str:
     return " ".join(dict.fromkeys(machine[key].lower() for key in ("hostname", "ip") if key in machine))
 
 
-def _by_machine(windows: list[Json]) -> dict[str, Json]:
-    """Return a window of its own for each machine, which means the same: a machine is in at most one."""
+def _split_windows_by_machine(windows: list[Json]) -> dict[str, Json]:
+    """Return one window per machine, by machine name. That is equivalent: a machine is in at most one window."""
     return {
-        _machine(machine): {**window, "machine_ids": [machine]}
+        _name_machine(machine): {**window, "machine_ids": [machine]}
         for window in windows
         for machine in window["machine_ids"]
     }
 
 
-def _by_role(answer: Json) -> dict[str, Json]:
+def _parse_quotas(answer: Json) -> dict[str, Json]:
     """Return the `guarantees` of each role by resource, and from Mesos 1.9 on its `limits`."""
     quotas: dict[str, Json] = {
         info["role"]: {"guarantees": {resource["name"]: resource["scalar"] for resource in info.get("guarantee", ())}}

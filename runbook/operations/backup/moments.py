@@ -1,4 +1,4 @@
-"""Moments as people type them, the backups before one, and the age of a backup in words."""
+"""Parse the time of `--before`, select the backups before it, and describe a backup's age."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What running containers mount. That is more than their apps declare: Docker adds a volume for an image's `VOLUME`."""
+"""List the mounts of running containers. Apps do not declare them all: Docker adds one for an image's `VOLUME`."""
 
 from __future__ import annotations
 

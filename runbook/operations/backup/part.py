@@ -93,7 +93,7 @@ class Part(ABC):
 
     @abstractmethod
     def preview(self) -> str:
-        """Return in a line what `save` would save now, such as `12 apps`. Changes nothing."""
+        """Describe in one line what `save` would save now, such as `12 apps`. Changes nothing."""
 
     @abstractmethod
     def save(self, writer: BackupWriter) -> dict[str, Any]:

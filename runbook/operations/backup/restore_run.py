@@ -67,8 +67,8 @@ class RestoreRun:
                     part.coming = self._coming
                     differences = part.compare(self.backup)
                     is_equal &= not differences
-                    self._expect(differences)
-                    _record(part, differences, Status.WOULD_CHANGE)
+                    self._add_coming_items(differences)
+                    _record_differences(part, differences, Status.WOULD_CHANGE)
             except FATAL:
                 raise
             except RunbookError as error:
@@ -81,12 +81,13 @@ class RestoreRun:
         return is_equal and not planned
 
     def _show_plan(self, part: RestorablePart) -> RestorePlan:
-        plan = self._plan(part)
-        self._ask({part: plan})
+        """Record a part's plan with its gates, notes and differences, evaluate its preconditions, and return it."""
+        plan = self._plan_part(part)
+        self._ask_at_gates({part: plan})
         for text in plan.notes:
             emit_note(text)
-        _record(part, plan.differences, Status.WOULD_CHANGE)
-        for condition in self._conditions(part, plan, self.parts):
+        _record_differences(part, plan.differences, Status.WOULD_CHANGE)
+        for condition in self._list_preconditions(part, plan, self.parts):
             outcome = self.operation.check(condition.claim, condition.probe).outcome
             if outcome.holds:
                 emit_note(Note.detail(f"condition holds: {condition.claim}"))
@@ -97,11 +98,11 @@ class RestoreRun:
         return plan
 
     def apply(self) -> None:
-        """Restore the parts. Raises what `Restore.restore` does."""
+        """Restore the parts, and record how to undo that. Raises like `Restore.restore`."""
         self.undo.name_earlier_state()
         try:
             failed = self._restore_all()
-        except RecordError:  # no note can be written
+        except RecordError:  # nothing more can be recorded
             raise
         except RunbookError:
             self.undo.name_standing()
@@ -113,8 +114,8 @@ class RestoreRun:
             raise StepFailed(f"{first(failed, 10)}: still not as in the backup", hint)
 
     def _restore_all(self) -> list[str]:
-        """Return the items that failed."""
-        plans = self._cleared(self.parts)
+        """Prepare and restore each part in turn, and fill `failed`. Return the items that were not restored."""
+        plans = self._prepare_plans(self.parts)
         for plan in plans.values():
             for text in plan.notes:
                 emit_note(text)
@@ -122,37 +123,39 @@ class RestoreRun:
             emit_note(Note.detail(f"after a failure, continue with --backup {self.backup.id}", at_once=True))
         for part in self.parts:
             # With several parts, the others have taken time since this one was planned.
-            plan = plans[part] if len(plans) == 1 else self._cleared([part], " again, just before its turn")[part]
-            left = self._restore(part, plan)
-            if not left or self._is_whole(part).holds:
+            plan = plans[part] if len(plans) == 1 else self._prepare_plans([part], " again, just before its turn")[part]
+            left = self._restore_part(part, plan)
+            if not left or self._check_not_half_restored(part).holds:
                 self.undo.end_part(part.name)
             self.failed[part.name] = left
         return [item for items in self.failed.values() for item in items]
 
     # before any change
 
-    def _cleared(self, parts: Sequence[RestorablePart], why: str = "") -> Plans:
-        """Return plans that are current, whose conditions hold, and which are approved and saved.
+    def _prepare_plans(self, parts: Sequence[RestorablePart], why: str = "") -> Plans:
+        """Plan the parts, wait for their preconditions, ask at the gates, and save what they overwrite. Return the
+        plans.
 
-        Whatever takes time, be it a wait, an answer or a copy, is followed by new plans. `why` ends their announcement.
+        After each wait, answer or copy, the parts are planned again. `why` is appended to the first announcement.
         """
 
         def plan(delay: str) -> Plans:
             self._coming = frozenset()
             reason = f" again, for changes during the {delay}" if delay else why
-            return {part: self._plan(part, reason) for part in parts}
+            return {part: self._plan_part(part, reason) for part in parts}
 
         def has_waited(plans: Plans) -> bool:
-            return not require(item for part in parts for item in self._conditions(part, plans[part], parts))
+            return not require(item for part in parts for item in self._list_preconditions(part, plans[part], parts))
 
         def has_saved(plans: Plans) -> bool:
             return self.undo.save(plans, self.operation.directory.name)
 
-        delays = {"wait": has_waited, "approval": self._ask, "saving": has_saved}
+        delays = {"wait": has_waited, "approval": self._ask_at_gates, "saving": has_saved}
         with cleared(plan, delays, lambda: ", ".join(part.name for part in parts), rounds=2 * ROUNDS) as plans:
             return plans
 
-    def _plan(self, part: RestorablePart, why: str = "") -> RestorePlan:
+    def _plan_part(self, part: RestorablePart, why: str = "") -> RestorePlan:
+        """Return a part's plan, and add its items to `_coming`. On an error, add `--without` to the hint."""
         announce(f"compare {part.name}{why}")
         part.coming = self._coming
         try:
@@ -161,52 +164,59 @@ class RestoreRun:
             if len(self.parts) > 1 and not isinstance(error, FATAL) and "--without" not in (error.hint or ""):
                 error.hint = f"{error.hint or 'fix the cause'}; or restore the rest: --without {part.name}"
             raise
-        self._expect(plan.differences)
+        self._add_coming_items(plan.differences)
         return plan
 
-    def _expect(self, differences: Sequence[Difference]) -> None:
+    def _add_coming_items(self, differences: Sequence[Difference]) -> None:
         """Let later parts count on the items that can be restored."""
         self._coming |= {item.subject for item in differences if not item.obstacle}
 
-    def _conditions(
+    def _list_preconditions(
         self, part: RestorablePart, plan: RestorePlan, ahead: Sequence[RestorablePart]
     ) -> list[Precondition]:
-        """Return what must hold for a plan. `ahead`: the parts that this run has yet to restore."""
+        """Return the preconditions of a plan. `ahead`: the parts that this run has yet to restore."""
         if not plan.feasible:
             return []
         conditions = list(part.preconditions(self.backup, plan))
         if part.name == "apps":
             to_restore = {other.name for other in ahead}
             conditions += [
-                Precondition(f"{other.name} is not known to be half restored", partial(self._is_whole, other), 0)
+                Precondition(
+                    f"{other.name} is not known to be half restored", partial(self._check_not_half_restored, other), 0
+                )
                 for other in self.stateful
                 if other.name not in to_restore
             ]
         return conditions
 
-    def _is_whole(self, part: RestorablePart) -> CheckOutcome:
-        """Ask the cluster. If it does not answer, the store decides: a dead host must not keep all apps away."""
+    def _check_not_half_restored(self, part: RestorablePart) -> CheckOutcome:
+        """Check that a part is not half restored. If the cluster does not answer, use the store's entries.
+
+        A dead host must not prevent the restore of all apps.
+        """
         hint = f"finish its restore first: --only {part.name}"
         if not (part.applies() or part.name in self.backup.manifest.parts):
-            return self._has_ended(part, "this backup does not show where it is", hint)
+            return self._check_store_entries(part, "this backup does not show where it is", hint)
         try:
             items = part.half_restored(self.backup)
         except FATAL:
             raise
         except RunbookError as error:
-            return self._has_ended(part, error.message, hint)
+            return self._check_store_entries(part, error.message, hint)
         return CheckOutcome(not items, f"half restored: {first(list(items), 5) or 'nothing'}", hint=hint)
 
-    def _has_ended(self, part: RestorablePart, cause: str, hint: str) -> CheckOutcome:
-        """Ask the store about a part that cannot be examined because of `cause`."""
+    def _check_store_entries(self, part: RestorablePart, cause: str, hint: str) -> CheckOutcome:
+        """Check that the store lists no interrupted restore of a part, which cannot be examined because of `cause`."""
         if paths := self.undo.unfinished(part.name):
             hint = f"{hint}; if that is impossible, and apps may start anyway, delete {' '.join(map(str, paths))}"
             return CheckOutcome(False, f"its restore was interrupted, and {cause}", hint=hint)
         return CheckOutcome(True, f"no interrupted restore is noted; it could not be asked: {cause}")
 
-    def _ask(self, plans: Plans) -> bool:
+    def _ask_at_gates(self, plans: Plans) -> bool:
         """Ask at the gates that this run has not passed, or in a plan record them. Return whether there were any."""
-        unapproved = [request for request in self._requests(plans) if not request.consequences <= self._approved]
+        unapproved = [
+            request for request in self._build_gate_requests(plans) if not request.consequences <= self._approved
+        ]
         try:
             self.operation.agree(lambda: unapproved, list)
         except GateRefused as error:
@@ -218,14 +228,17 @@ class RestoreRun:
             self._approved |= request.consequences
         return bool(unapproved)
 
-    def _requests(self, plans: Plans) -> list[GateRequest]:
-        """Return the requests with the name of the backup, so that an approval is valid for this one alone."""
+    def _build_gate_requests(self, plans: Plans) -> list[GateRequest]:
+        """Return the plans' gate requests. Each names the backup, so that an approval is valid for no other."""
         requests = (item for part, plan in plans.items() for item in (*plan.requests, *self.undo.requests(part, plan)))
-        changes = (change for part, plan in plans.items() for change in _proposed(part, plan))
-        return [*self.operation.hosts().approval.beyond_plan(changes), *map(self._with_backup, requests)]
+        changes = (change for part, plan in plans.items() for change in _list_proposed_changes(part, plan))
+        return [*self.operation.hosts().approval.beyond_plan(changes), *map(self._name_backup_in_request, requests)]
 
-    def _with_backup(self, request: GateRequest) -> GateRequest:
-        """An approval in the parameters that names a plan by its hash does not end because the backup gets older."""
+    def _name_backup_in_request(self, request: GateRequest) -> GateRequest:
+        """Return the request with the backup's id and age in its question.
+
+        An earlier age is used if the parameters approve that wording's hash: an approval must not expire with age.
+        """
         if not self.ages:
             return replace(request, question=f"from backup {self.backup.id}: {request.question}")
         origins = (f"from backup {self.backup.id}, which was {age} when this was planned" for age in self.ages)
@@ -236,10 +249,10 @@ class RestoreRun:
 
     # the changes
 
-    def _restore(self, part: RestorablePart, plan: RestorePlan) -> list[str]:
-        """Restore a part, and return the items that failed. One is `changed` only if a new comparison confirms it."""
+    def _restore_part(self, part: RestorablePart, plan: RestorePlan) -> list[str]:
+        """Restore a part, record the results, and return the failed items. A comparison confirms each change."""
         if not plan.feasible:
-            _record(part, plan.differences, Status.FAILED)
+            _record_differences(part, plan.differences, Status.FAILED)
             return [item.subject for item in plan.differences]
         begin_change("restore", part.name)
         if part.reports_changes:
@@ -250,7 +263,7 @@ class RestoreRun:
 
         def renew() -> RestorePlan:
             nonlocal plan
-            renewed = self._cleared([part], " again, for the changes of its clients")[part]
+            renewed = self._prepare_plans([part], " again, for the changes of its clients")[part]
             known = {(item.host, item.subject): item for item in (*plan.differences, *renewed.differences)}
             plan = replace(renewed, differences=tuple(known.values()))  # the record needs all that was changed
             return renewed
@@ -258,7 +271,7 @@ class RestoreRun:
         save = partial(self.undo.save_again, part, record=self.operation.directory.name)
         clearance = Clearance(renew, save, self.undo.report)
         try:
-            with self.operation.hosts().approval.making(_proposed(part, plan)):
+            with self.operation.hosts().approval.making(_list_proposed_changes(part, plan)):
                 reasons = part.restore_in_use(self.backup, plan, clearance) or {}
         except FATAL:
             raise
@@ -267,7 +280,7 @@ class RestoreRun:
             try:
                 self._record_changes(part, plan, {})
             except RunbookError as further:
-                emit_note(Note.warning(_uncompared(part, further)))
+                emit_note(Note.warning(_describe_failed_comparison(part, further)))
             raise
         try:
             left = self._record_changes(part, plan, reasons)
@@ -276,29 +289,32 @@ class RestoreRun:
         except RunbookError as error:
             for subject, reason in reasons.items():
                 emit_note(Note.warning(f"{subject}: {reason}"))
-            error.message = _uncompared(part, error)
+            error.message = _describe_failed_comparison(part, error)
             record_failure("restore", part.name, error)
             raise
         if left:
-            _record(part, left, Status.FAILED)
+            _record_differences(part, left, Status.FAILED)
             StepResult("restore", part.name, Status.FAILED, f"{plural(len(left), 'item')} not restored").record()
         else:
-            _record(part, (), Status.OK)
+            _record_differences(part, (), Status.OK)
         return [item.subject for item in left]
 
     def _record_changes(self, part: RestorablePart, plan: RestorePlan, reasons: Mapping[str, str]) -> list[Difference]:
-        """Record the differences of a plan that are gone. Return the others, with `reasons` as their obstacles."""
+        """Compare the part again, and record the differences that are gone, also in `done`.
+
+        Return the remaining ones, with `reasons` as their obstacles.
+        """
         announce(f"compare {part.name} again, to confirm the result")
         left = [replace(item, obstacle=reasons.get(item.subject, item.obstacle)) for item in part.compare(self.backup)]
         places = {(item.host, item.subject) for item in left}
         if done := [item for item in plan.feasible if (item.host, item.subject) not in places]:
             self.done[part.name] = done
-            _record(part, done, Status.CHANGED)
+            _record_differences(part, done, Status.CHANGED)
         unseen = sorted(reasons.keys() - {item.subject for item in left})
         return left + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]
 
 
-def _proposed(part: RestorablePart, plan: RestorePlan) -> list[ProposedChange]:
+def _list_proposed_changes(part: RestorablePart, plan: RestorePlan) -> list[ProposedChange]:
     """Return the changes that a reviewed plan must have listed."""
     changes = []
     for item in plan.differences:
@@ -311,11 +327,11 @@ def _proposed(part: RestorablePart, plan: RestorePlan) -> list[ProposedChange]:
     return changes
 
 
-def _uncompared(part: RestorablePart, error: RunbookError) -> str:
+def _describe_failed_comparison(part: RestorablePart, error: RunbookError) -> str:
     return f"{part.name} may be partly restored, and cannot be compared: {error.message}"
 
 
-def _record(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
+def _record_differences(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
     """Record each difference with a status, or that the part has none. One that `waits` is not `changed`."""
     for item in differences:
         own = Status.OK if item.waits and status is Status.CHANGED else status

@@ -116,7 +116,7 @@ class Restore(Operation):
         wanted = named or by_default
         expected = named or (by_default & of_site)
         self._save_to = Path(arguments.save_to or arguments.directory).expanduser()
-        self._backup = backup = self._find(sorted(expected))
+        self._backup = backup = self._find_backup(sorted(expected))
         if arguments.backup == "last":
             self._refuse_doubtful_last(wanted)
         self._refuse_failed_parts(wanted)
@@ -138,8 +138,8 @@ class Restore(Operation):
         if self.mode is Mode.APPLY:
             record_standing(UNTOUCHED)
 
-    def _find(self, parts: Sequence[str]) -> Backup:
-        """Return the backup. Raises ParameterError, which says if `before` has left backups out."""
+    def _find_backup(self, parts: Sequence[str]) -> Backup:
+        """Return the backup to restore. Raises ParameterError, which mentions any backups that `before` excluded."""
         try:
             return self.arguments.find(self.site, parts, self._selection, self.choices)
         except ParameterError as error:
@@ -149,6 +149,7 @@ class Restore(Operation):
             raise ParameterError(problems) from error
 
     def _refuse_wrong_selection(self) -> None:
+        """Raise ParameterError if the selection contradicts itself, or names something that cannot be restored."""
         named = self._selection.named
         if never := sorted(named - RESTORABLE.keys()):
             hint = "get the parameters with `runbook backup extract`; a rollout installs the software"
@@ -198,7 +199,7 @@ class Restore(Operation):
             refuse("into", message, "restore each with a run and a name of its own")
 
     def _explain_before(self) -> str:
-        """Return how `before` is read. Raises ParameterError if it cannot choose a backup."""
+        """Describe how `before` is read, and how many backups it skips. Raises ParameterError if it is unusable."""
         arguments = self.arguments
         if arguments.backup != "last":
             refuse("before", "--backup has already chosen a backup", "remove one of the two")
@@ -259,7 +260,7 @@ class Restore(Operation):
     @section("1", "The backup")
     def contents(self) -> Table:
         """Read every file that the restore needs, and return the parts of the backup. Raises BackupError."""
-        manifest, chosen = self._backup.manifest, {part.name for part in self._parts()}
+        manifest, chosen = self._backup.manifest, {part.name for part in self._load_checked_parts()}
         if self._narrowing:
             emit_note(self._narrowing)
         emit_note(Note.detail(f"backup {manifest.id}, {span(self._backup)}: the needed files are intact"))
@@ -281,20 +282,22 @@ class Restore(Operation):
         frame = pd.DataFrame(rows, columns=["part", "content", "restored", "proof", "selected"], dtype=object)
         self._heading = [f"Backup {manifest.id} of {manifest.started:%Y-%m-%d %H:%M} UTC, {self._ages[-1]}"]
         if self.mode is not Mode.APPLY:
-            self._heading.append(f"  selected: {', '.join(self._selected(kind.name) for kind in self._kinds)}")
+            self._heading.append(
+                f"  selected: {', '.join(self._describe_selection(kind.name) for kind in self._kinds)}"
+            )
             self._heading += [f"  {name}: {proofs.get(name, 'not proved yet')}" for name in sorted(chosen & provable)]
         Conclusion("", self._heading).record()
         return Table(frame, manifest.id, hidden=("restored",))  # scripts read it; it only means "selected"
 
-    def _selected(self, part: str) -> str:
+    def _describe_selection(self, part: str) -> str:
         if names := self._selection.within.get(part):
             return f"{part} ({', '.join(names)})"
         return part
 
-    def _parts(self) -> list[RestorablePart]:
-        """Return the parts to restore. Raises BackupError unless all that they need is intact, which is read once."""
+    def _load_checked_parts(self) -> list[RestorablePart]:
+        """Return the parts to restore. Their entries are verified once; raises BackupError if one is damaged."""
         if self._checked is None:
-            parts = [self._part(kind) for kind in self._kinds]
+            parts = [self._build_part(kind) for kind in self._kinds]
             try:
                 self._backup.require([ADDRESSES, *(name for part in parts for name in part.needs(self._backup))])
                 self._checked = parts
@@ -304,7 +307,7 @@ class Restore(Operation):
             raise self._checked
         return self._checked
 
-    def _part(self, kind: type[RestorablePart]) -> RestorablePart:
+    def _build_part(self, kind: type[RestorablePart]) -> RestorablePart:
         into = self.arguments.into
         if not into:
             return kind(self.hosts(), self._selection)
@@ -319,22 +322,24 @@ class Restore(Operation):
         Raises BackupError, GateRefused, CheckFailed and the errors of the parts; later parts are then not changed.
         Raises StepFailed at the end if single items could not be restored.
         """
-        parts = self._parts()
+        parts = self._load_checked_parts()
         names = [part.name for part in parts]
         if BACKUP in self.choices.fixed:
             emit_note(Note.detail(f"{self.choices.origin} chose the backup {self._backup.id}"))
         for text in self.arguments.passed_over(self._backup, names, self._selection):
             emit_note(text)
         kind = NothingToUndo if self.arguments.into else Undo
-        undo = kind(self._save_to, self.site, self._backup, self._selection, names, self._command())
-        run = RestoreRun(self, self._backup, parts, undo, self._stateful(undo), [self._planned_age, *self._ages])
+        undo = kind(self._save_to, self.site, self._backup, self._selection, names, self._build_base_command())
+        run = RestoreRun(
+            self, self._backup, parts, undo, self._list_stateful_parts(undo), [self._planned_age, *self._ages]
+        )
         if self.mode is Mode.APPLY:
-            self._apply(run)
+            self._apply_and_conclude(run)
         elif run.show():
             Conclusion("✓ Nothing to restore: all that is selected is as in the backup.", self._heading).record()
         return self.changes()
 
-    def _apply(self, run: RestoreRun) -> None:
+    def _apply_and_conclude(self, run: RestoreRun) -> None:
         """Restore, and record what was replaced and how to undo it, also after a failure."""
         try:
             run.apply()
@@ -351,7 +356,8 @@ class Restore(Operation):
             self._record_conclusion(run, [f"✓ Restored from backup {self._backup.id}."])
 
     def _record_conclusion(self, run: RestoreRun, verdict: Sequence[str]) -> None:
-        commands = list(map(self._undo_command, run.undo.steps))
+        """Record the closing lines of a run: the verdict, each part's result, and the commands that undo it."""
+        commands = list(map(self._build_undo_command, run.undo.steps))
         if commands:
             what = "this" if len(commands) == 1 else "each of these in this order"
             undoing = f"To undo it, which discards what was written since, plan {what}, then add `--mode apply`:"
@@ -360,7 +366,7 @@ class Restore(Operation):
         has_ended = len(run.failed) == len(run.parts)
         Conclusion("\n".join(verdict), lines, commands, covers_changes=has_ended).record()
 
-    def _undo_command(self, step: str) -> str:
+    def _build_undo_command(self, step: str) -> str:
         """Return the command for a step of an `UndoOrder`, without the options that the site's `backups` supply."""
         words = ["runbook", "restore", str(self.site.file)]
         if self._save_to != self.site.backups.store and "--directory" not in shlex.split(step):
@@ -369,7 +375,7 @@ class Restore(Operation):
             words += [word for path in self.arguments.identities for word in ("--identity", path)]
         return f"{shlex.join(words)} --backup {step}"
 
-    def _command(self) -> str:
+    def _build_base_command(self) -> str:
         """Return the command with the stores and keys of this run, without a backup and a selection."""
         arguments = self.arguments
         options = [
@@ -382,8 +388,8 @@ class Restore(Operation):
         words = [word for option, value in options if value for word in (option, value)]
         return shlex.join(["runbook", "restore", str(self.site.file), *words])
 
-    def _stateful(self, undo: Undo) -> list[RestorablePart]:
-        """Return the parts with the state on which apps start, whether they are restored or not."""
+    def _list_stateful_parts(self, undo: Undo) -> list[RestorablePart]:
+        """Return the parts `database` and `data`, on which apps start, whether this run restores them or not."""
         parts = (
             kind(self.hosts(), BackupSelection()) for name, kind in RESTORABLE.items() if name in ("database", "data")
         )

@@ -66,7 +66,7 @@ def record_failure(host: str, step: str, error: RunbookError) -> None:
 
 
 def announce(step: str, done: int = 0, total: int = 0) -> None:
-    """Show the stage that begins, in place of all progress of the one before."""
+    """Report that a stage begins. That replaces the progress shown for the previous stage."""
     emit_progress(step, done=done, total=total, stage=True)
 
 
@@ -143,7 +143,7 @@ class BackUp(Operation):
 
     def configure(self, *values: object, **given: object) -> None:
         super().configure(*values, **given)
-        self.arguments = arguments = self._with_defaults(self.arguments)
+        self.arguments = arguments = self._fill_site_defaults(self.arguments)
         if bool(arguments.recipients) == arguments.unencrypted:
             hint = "give either --recipient with a public key, such as ~/.ssh/id_ed25519.pub, or --unencrypted"
             refuse("recipients", "a backup contains secrets: choose whether it is encrypted", hint)
@@ -164,7 +164,7 @@ class BackUp(Operation):
             if getattr(arguments, argument) and part not in self._chosen:
                 refuse(argument, f"it has no effect, because the part {part} is not saved", "remove it")
 
-    def _with_defaults(self, arguments: Arguments) -> Arguments:
+    def _fill_site_defaults(self, arguments: Arguments) -> Arguments:
         """Return the arguments with the values of the site's `backups`, as far as the chosen parts use them."""
         stated = self.site.backups
         defaults: dict[str, object] = {}
@@ -184,17 +184,17 @@ class BackUp(Operation):
         So does each later one, until a person accepts that.
         """
         if self.mode is Mode.VERIFY:
-            result = self.check("the last backup has all parts and is intact", self._is_intact, deadline=0)
+            result = self.check("the last backup has all parts and is intact", self._check_last_backup, deadline=0)
             if result.holds:
                 Conclusion(f"✓ The last backup is intact: {result.outcome.text}.").record()
             return result
         # In the reverse order of restoring: the image of each app that is saved was pushed before.
         parts = [kind(self.hosts(), self._selection) for kind in reversed(PARTS) if kind.name in self._chosen]
         if self.mode is Mode.PLAN:
-            lines = conclusions.part_lines([self._preview(part) for part in parts])
-            lines += conclusions.not_saved(self._unsaved_registries())
+            lines = conclusions.part_lines([self._record_preview(part) for part in parts])
+            lines += conclusions.not_saved(self._describe_unsaved_registries())
             Conclusion(f"Nothing was saved yet. A backup would go to {self._root}", lines, covers_changes=True).record()
-            for text in self._unsaved_registries():
+            for text in self._describe_unsaved_registries():
                 emit_note(Note.detail(f"not covered: {text}"))
             return self.changes()
         is_new = not os.path.lexists(self._root / MARKER)
@@ -202,11 +202,11 @@ class BackUp(Operation):
         if is_new:
             emit_note(f"created a new store of backups: {store.root}")
         with store.writer(self.site.name, self._recipients) as writer:
-            self._note_lost_store(store)
+            self._record_lost_store(store)
             writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
-            writer.uncovered += self._unsaved_registries()
+            writer.uncovered += self._describe_unsaved_registries()
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
-            alarms = self._store_losses(store)
+            alarms = self._update_loss_ledger(store)
         manifest = backup.manifest
         for text in manifest.uncovered:
             emit_note(Note.detail(f"not covered: {text}"))
@@ -227,8 +227,11 @@ class BackUp(Operation):
         emit_note(Note.detail(f"backup {backup.id} is complete: {sizes}"))
         return self.changes()
 
-    def _note_lost_store(self, store: Store) -> None:
-        """Store that earlier backups to this path are gone, and warn at once: saving may fail. Raises BackupError."""
+    def _record_lost_store(self, store: Store) -> None:
+        """If the store lacks the backups of earlier records, enter that in its ledger and warn. Raises BackupError.
+
+        The warning comes at once, because saving may fail.
+        """
         if any(backup.manifest.is_routine for backup in store.readable(self.site.name)):
             return
         earlier = lost_store.find_last_record(parent_of(self.directory), self.site.name, store.root)
@@ -240,8 +243,8 @@ class BackUp(Operation):
             ledger.keep(store)
         emit_note(Note.warning(f"{store.root} has none of the earlier backups: is its disk mounted?"))
 
-    def _store_losses(self, store: Store) -> list[Finding]:
-        """Bring the site's ledger up to date, and return its alarms. A ledger that cannot be read stays as it is."""
+    def _update_loss_ledger(self, store: Store) -> list[Finding]:
+        """Update the site's loss ledger in the store, and return its alarms. An unreadable ledger stays as it is."""
         backups = sorted(store.readable(self.site.name), key=lambda backup: backup.manifest.started)
         try:
             ledger = LossLedger.read(store, self.site.name, backups, self.site.backups.volatile)
@@ -254,7 +257,7 @@ class BackUp(Operation):
         findings = loss_findings.report_losses(store, self.site, ledger, backups, datetime.now(UTC))
         return [finding for finding in findings if finding.severity.is_alarming]
 
-    def _unsaved_registries(self) -> list[str]:
+    def _describe_unsaved_registries(self) -> list[str]:
         """Name the registries among the site's apps whose images this backup lacks, each with a hint."""
         registries = filter(as_app.is_registry, (app_of(self.site, key) for key in self.site.apps))
         return [
@@ -264,7 +267,7 @@ class BackUp(Operation):
         ]
 
     @staticmethod
-    def _preview(part: Part) -> tuple[str, str, str]:
+    def _record_preview(part: Part) -> tuple[str, str, str]:
         """Record what a part would save, and return its row of the conclusion."""
         try:
             text = part.preview()
@@ -276,7 +279,8 @@ class BackUp(Operation):
         StepResult("backup", f"save {part.name}", Status.WOULD_CHANGE, text).record()
         return "○", part.name, text
 
-    def _is_intact(self) -> CheckOutcome:
+    def _check_last_backup(self) -> CheckOutcome:
+        """Check that the last backup has the chosen parts and data, is encrypted as asked, and has no damaged file."""
         store = Store.open(self._root)
         backup = store.find("last", self.site.name, self._chosen)
         for text in store.passed_over(backup, self._chosen):
@@ -327,14 +331,14 @@ class ProveBackup(Operation):
         """
         backup = self._backup
         kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
-        self._note_other_backups()
+        self._warn_of_other_backups()
         if self.mode is Mode.PLAN:
             return self._check_files_only([kind.name for kind in kinds])
-        outcomes = self._damaged_parts()
-        outcomes |= {kind.name: self._proof(kind) for kind in kinds if kind.name not in outcomes}
+        outcomes = self._find_damaged_parts()
+        outcomes |= {kind.name: self._prove_part(kind) for kind in kinds if kind.name not in outcomes}
         if not outcomes:
             raise BackupError(f"backup {backup.id} has no part that a scratch server can load", "name another one")
-        results = {name: self._recorded(name, outcome) for name, outcome in outcomes.items()}
+        results = {name: self._record_proof(name, outcome) for name, outcome in outcomes.items()}
         try:
             keep_proofs(backup, self.directory.name, results)
         except RecordError as error:
@@ -348,7 +352,7 @@ class ProveBackup(Operation):
         rows = [(name, outcome.text) for name, outcome in outcomes.items()]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
 
-    def _note_other_backups(self) -> None:
+    def _warn_of_other_backups(self) -> None:
         for text in self.arguments.passed_over(self._backup, [kind.name for kind in self._kinds]):
             emit_note(text)
         for name, other in self._newest.items():
@@ -356,6 +360,7 @@ class ProveBackup(Operation):
                 emit_note(Note.warning(f"this run does not prove the last backup of {name}: {other.id}"))
 
     def _check_files_only(self, parts: list[str]) -> Table:
+        """Verify the backup's files, and return a table of the proofs that a plan skips. Raises BackupError."""
         backup = self._backup
         backup.require()
         self.check(f"backup {backup.id} is intact", lambda: CheckOutcome(True, "every file has its digest"))
@@ -364,7 +369,7 @@ class ProveBackup(Operation):
         rows = [(part, f"not evaluated: {untried.text}") for part in parts]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), f"{backup.id} is intact")
 
-    def _damaged_parts(self) -> dict[str, CheckOutcome]:
+    def _find_damaged_parts(self) -> dict[str, CheckOutcome]:
         """Read every file, and return an outcome for each part that needs a damaged one."""
         faults = self._backup.faults()
         outcomes = {}
@@ -373,7 +378,8 @@ class ProveBackup(Operation):
                 outcomes[part] = CheckOutcome(False, f"it is damaged: {first(own, 3)}", hint="use another backup")
         return outcomes
 
-    def _proof(self, kind: type[Part]) -> CheckOutcome:
+    def _prove_part(self, kind: type[Part]) -> CheckOutcome:
+        """Run a part's proof on a scratch server, and return its outcome. Most errors give `not evaluated`."""
         announce(f"prove {kind.name}")
         try:
             outcome = kind(self.hosts(), BackupSelection()).prove(self._backup)
@@ -383,8 +389,8 @@ class ProveBackup(Operation):
             outcome = CheckOutcome.not_evaluated(str(error))
         return outcome or CheckOutcome.not_evaluated("it has nothing that a scratch server can load")
 
-    def _recorded(self, part: str, outcome: CheckOutcome) -> ProofResult:
-        """Record a proof without raising an error, so that one that fails does not end the others."""
+    def _record_proof(self, part: str, outcome: CheckOutcome) -> ProofResult:
+        """Record a proof's outcome, and return its result. A failed proof raises nothing, so the others still run."""
         check(f"{part} of {self._backup.id} can be restored", lambda: outcome, mode=Mode.VERIFY, deadline=0)
         if shortcoming := self._backup.manifest.health(part).shortcoming:
             emit_note(Note.warning(f"the proof of {part} covers only what was saved: {shortcoming}"))

@@ -1,4 +1,4 @@
-"""What a backup or a restore is limited to."""
+"""The selection of parts and items to which a backup or a restore is limited."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The units, wrappers and files of variables from which the daemons of a host start, whichever tool wrote them."""
+"""Find the units, wrappers and environment files from which a host's daemons start, whichever tool wrote them."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class StartFiles:
     problem: str = ""
 
 
-def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
+def _find_non_systemd_files(host: HostFacts, query: LaunchQuery) -> set[str]:
     """Return the job of Upstart or the init script of a daemon without a unit, with the files that it names."""
     job = f"/etc/init/{query.unit}"
     named = NamedFiles(host, query.programs)
@@ -48,14 +48,14 @@ def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
 
 def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     """Read the start files of the daemons of a host's roles. Raises HostUnreachable."""
-    queries = _queries(hosts.site, host)
+    queries = _list_launch_queries(hosts.site, host)
     facts = hosts.reading(host.name)
     facts.load(fact for query in queries for fact in query.needed_facts)
     launches = [query.read(facts) for query in queries]
     paths = {posixpath.normpath(path) for launch in launches for path in launch.files}
     for query, launch in zip(queries, launches, strict=True):
         if not (launch.problem or launch.next_start):
-            paths |= _of_other_init(facts, query)
+            paths |= _find_non_systemd_files(facts, query)
     unknown = [launch.name for launch in launches if launch.problem]
     definitions = {}
     lack = ""
@@ -74,13 +74,14 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
         registry = RegistrySettings.ask(hosts)
         if registry.unknown:
             unknown.append("the registry")
-        elif path := _configuration_on_host(registry):
+        elif path := _find_registry_file(registry):
             paths.add(path)
     problem = next((launch.problem for launch in launches if launch.problem), "")
     return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions, lack, problem)
 
 
-def _queries(site: Site, host: HostParameters) -> list[LaunchQuery]:
+def _list_launch_queries(site: Site, host: HostParameters) -> list[LaunchQuery]:
+    """Return the query for the start files of each daemon among a host's roles."""
     of_roles = {
         "zookeeper": zookeeper.QUERY,
         "mesos_master": flag_source(MASTER, site).query,
@@ -91,7 +92,7 @@ def _queries(site: Site, host: HostParameters) -> list[LaunchQuery]:
     return [query for role, query in of_roles.items() if role in host.roles]
 
 
-def _configuration_on_host(registry: RegistrySettings) -> str | None:
+def _find_registry_file(registry: RegistrySettings) -> str | None:
     """Return the host's path of the registry's configuration; None if that is only in the container."""
     mount = registry.mount_of(registry.file)
     if mount is None or not mount.source:

@@ -1,4 +1,4 @@
-"""The way back from a restore: backups of what it overwrites, and the memory of runs that were interrupted."""
+"""Make a restore undoable: back up what it overwrites, and keep an entry in the store for each unfinished run."""
 
 from __future__ import annotations
 
@@ -33,18 +33,18 @@ UNTOUCHED = "this run has changed nothing, so do not undo it; to start again, re
 _NO_WAY_BACK = "do not undo this run: it has overwritten nothing that it saved"
 _SAVE_TO = "name a directory on another disk with --save-to"
 _MOST_NAMED = 200
-"""The number of items in a line of the output. The note in the store has all."""
+"""The number of items in a line of the output. The entry in the store has all."""
 
 Plans = Mapping[RestorablePart, RestorePlan]
 
 
 def interrupted(root: Path, backup: Backup, site: Site, parts: Collection[str]) -> list[RestoreAttempt]:
     """Return the unfinished restores of a site that have begun one of these parts. Raises BackupError."""
-    return [attempt for _, attempt in _noted(root, backup, site) if attempt.parts.keys() & set(parts)]
+    return [attempt for _, attempt in _list_unfinished(root, backup, site) if attempt.parts.keys() & set(parts)]
 
 
-def _noted(root: Path, backup: Backup, site: Site) -> list[tuple[Path, RestoreAttempt]]:
-    """Return the unfinished restores of a site, each after its store, the oldest first.
+def _list_unfinished(root: Path, backup: Backup, site: Site) -> list[tuple[Path, RestoreAttempt]]:
+    """Return the store's path and the entry of each unfinished restore of a site, the oldest first.
 
     The store of `backup` counts too: when its disk is full, only the rerun has --save-to.
     """
@@ -54,7 +54,7 @@ def _noted(root: Path, backup: Backup, site: Site) -> list[tuple[Path, RestoreAt
 
 
 class Undo:
-    """What one run of the restore of `backup` keeps in the store at `root`, and records for the case that it dies.
+    """Saves what one restore of `backup` overwrites in the store at `root`, and tracks its progress in case it dies.
 
     `command` restores from the same store with the same keys, for hints. Once the run has ended, `steps` has those of
     its `UndoOrder`, unless a comparison must come first, and `standing` what an error has left.
@@ -77,7 +77,7 @@ class Undo:
         self._selection = selection
         self._parts = {part: selection.within.get(part, ()) for part in parts}
         self._command = f"{command} --backup {backup.id}"
-        noted = _noted(root, backup, site)
+        noted = _list_unfinished(root, backup, site)
         self._earlier = [SavedRun.read(place, attempt) for place, attempt in noted if attempt.parts.keys() & set(parts)]
         self._attempt = RestoreAttempt(site.name, backup.id, datetime.now(UTC), {}, format=FORMAT)
         self._announced: list[str] = []  # the way back, as it was last noted
@@ -99,8 +99,8 @@ class Undo:
             emit_note(Note.warning("; ".join(texts)))
 
     def name_way_back(self) -> None:
-        """Record how to undo what was changed, unless the last note on that still holds."""
-        order = self._order(self._attempt)
+        """Emit the notes on how to undo this run, unless they are unchanged. Set `steps` if no table is in doubt."""
+        order = self._build_undo_order(self._attempt)
         lines = order.lines()
         if not order.doubtful:
             self.steps = order.steps
@@ -112,15 +112,15 @@ class Undo:
             emit_note(line)
 
     def name_standing(self) -> None:
-        """After an error, record what was changed and what to do next."""
+        """After an error, emit notes on what was changed and what to do next, and store them in `standing`."""
         if self._attempt.parts:
-            self.standing = self._standing()
+            self.standing = self._describe_standing()
             for line in self.standing:
                 emit_note(Note.detail(line))
         if self._attempt.parts or self._announced:
             self.name_way_back()
 
-    def _standing(self) -> list[str]:
+    def _describe_standing(self) -> list[str]:
         follows_changes = any(run.attempt.has_changed(DATABASE) for run in self._earlier)
         path = self._attempt.path(Store(self._root))
         standing = RestoreStanding(self._attempt, path, self._parts, self._command, follows_changes)
@@ -128,15 +128,15 @@ class Undo:
 
     def _record_standing(self) -> None:
         if self._attempt.parts:
-            way_back = list(map(str, self._order(self._attempt).lines())) or [_NO_WAY_BACK]
-            record_standing(*self._standing(), *way_back)
+            way_back = list(map(str, self._build_undo_order(self._attempt).lines())) or [_NO_WAY_BACK]
+            record_standing(*self._describe_standing(), *way_back)
 
-    def _order(self, attempt: RestoreAttempt) -> UndoOrder:
+    def _build_undo_order(self, attempt: RestoreAttempt) -> UndoOrder:
         own = SavedRun(self._root.resolve(), attempt, [self._copied[name] for name in attempt.saved])
-        continued = [run for run in self._earlier if self._continues(run.attempt)]
+        continued = [run for run in self._earlier if self._is_continuation_of(run.attempt)]
         return UndoOrder([*continued, own], self._selection, self._parts)
 
-    def _continues(self, earlier: RestoreAttempt) -> bool:
+    def _is_continuation_of(self, earlier: RestoreAttempt) -> bool:
         """Return whether undoing this run also undoes an interrupted one.
 
         Not if the backup is newer than that run: a table that equals the backup may then have rows written since.
@@ -149,12 +149,12 @@ class Undo:
         """Return the file of each restore that has begun a part and has not ended it. Raises BackupError."""
         return [
             attempt.path(Store(root))
-            for root, attempt in _noted(self._root, self._backup, self._site)
+            for root, attempt in _list_unfinished(self._root, self._backup, self._site)
             if part in attempt.parts and part not in attempt.ended
         ]
 
     def requests(self, part: RestorablePart, plan: RestorePlan) -> list[GateRequest]:
-        """Return the questions for what a plan overwrites without a copy: as the plan knew, and as `save` found."""
+        """Return the gate requests for the items that a plan overwrites without a copy: unreadable or unsaved."""
         unreadable = {item.subject: "cannot be read" for item in plan.feasible if item.unreadable}
         further = {item: why for item, why in self._unsaved.get(part.name, {}).items() if item not in unreadable}
         question = f"overwrite this of the part {part.name} without a copy, which cannot be undone"
@@ -162,25 +162,26 @@ class Undo:
         return [GateRequest(RESTORE_UNSAVED, question, table) for table in tables]
 
     def hints(self) -> list[str]:
-        """Return how to get the copies that have found no room."""
+        """Return a hint if a copy failed because the store's disk is full."""
         if not self._full:
             return []
         return [f"the disk of {self._root} is full: to keep a copy, make room there, or {_SAVE_TO}"]
 
     def save(self, plans: Plans, record: str) -> bool:
-        """Save what these plans overwrite, unless this run has tried that. Return whether there was any such thing.
+        """Back up the items that these plans overwrite and this run has not tried to save. Return whether there were
+        any.
 
         What fails becomes one of the `requests`. Raises BackupError if the store cannot be written at all.
         """
-        lost = {part: items for part, plan in plans.items() if (items := self._untried(part, plan))}
+        lost = {part: items for part, plan in plans.items() if (items := self._list_untried_items(part, plan))}
         if not lost:
             return False
-        saved = self._write({part: plans[part] for part in lost}, record)
+        saved = self._write_copy({part: plans[part] for part in lost}, record)
         for part, items in lost.items():
-            self._tried.update(_key(part, item) for item in items)
+            self._tried.update(_build_item_key(part, item) for item in items)
             unsaved = self._unsaved.setdefault(part.name, {})
             if failure := saved.manifest.failures.get(part.name):
-                unsaved |= {_place(item): failure for item in items}
+                unsaved |= {_name_item(item): failure for item in items}
             else:
                 unsaved |= saved.manifest.health(part.name).lacks
         if not saved.manifest.parts:
@@ -194,11 +195,11 @@ class Undo:
         Raises BackupError if an item fails that was saved before, because no gate has covered its loss.
         """
         unsaved = self._unsaved.get(part.name, {})
-        if part.name in self._full and all(_place(item) in unsaved for item in _overwritten(plan)):
+        if part.name in self._full and all(_name_item(item) in unsaved for item in _list_overwritten(plan)):
             return  # a gate has covered their loss, and a write that fails would end the session that holds the locks
-        saved = self._write({part: plan}, record)
+        saved = self._write_copy({part: plan}, record)
         if full := self._full.get(part.name):
-            raise _unsavable(full)
+            raise _build_unsavable_error(full)
         covered = {*unsaved, *(item.subject for item in plan.differences if item.unreadable)}
         failure = saved.manifest.failures.get(part.name, "")
         if failure and failure in unsaved.values():
@@ -213,7 +214,10 @@ class Undo:
         self._add_copy(saved, [part])
 
     def _add_copy(self, saved: Backup, parts: Collection[RestorablePart]) -> None:
-        """Note a copy. The way back from a rerun depends on what that changes, so it is named at the end."""
+        """Add a copy to this run's entry in place of those that it supersedes, and emit where it is.
+
+        After an interrupted run, the undo order depends on what this run changes, so it is emitted only at the end.
+        """
         whole = (part for part in parts if part.name not in saved.manifest.failures)
         superseded = {part.name for part in whole if part.accumulates_copies}
         kept = [name for name in self._attempt.saved if not self._copied[name].parts.keys() <= superseded]
@@ -231,12 +235,12 @@ class Undo:
         if self._earlier:
             emit_note(Note.detail(f"what this run overwrites is saved in {self._root} as {saved.id}", at_once=True))
             return
-        self._announced = self._order(replace(self._attempt, parts=self._parts, items=None)).lines()
+        self._announced = self._build_undo_order(replace(self._attempt, parts=self._parts, items=None)).lines()
         text = "; ".join([f"what is overwritten is saved in {self._root}", *self._announced])
         emit_note(Note.detail(text, at_once=True))
 
     def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
-        """Remember, until `end`, that a part is being changed. `unchanged`: its items, if it will `report` on them."""
+        """Store in this run's entry that a part is being changed. `unchanged`: its items, if it calls `report`."""
         parts = self._attempt.parts | {part: self._selection.within.get(part, ())}
         self._attempt = replace(self._attempt, parts=parts)
         if unchanged is not None:
@@ -244,17 +248,20 @@ class Undo:
         self._keep_before_change()
 
     def report(self, changes: Mapping[str, ItemChange]) -> None:
-        """Remember what is done to items of MySQL. Raises BackupError if a change must not begin."""
+        """Store the changes to items of MySQL in this run's entry. Raises BackupError if a change must not begin."""
         self._attempt = replace(self._attempt, items={**(self._attempt.items or {}), **changes})
         if ItemChange.UNKNOWN in changes.values():
             self._keep_before_change()
         else:
-            self._keep(self._root, self._attempt)
+            self._write_entry(self._root, self._attempt)
             self._record_standing()
 
     def _keep_before_change(self) -> None:
-        """Raises BackupError if an outdated note stays, by which a later run would take the change for not made."""
-        self._keep(self._root, self._attempt)
+        """Write this run's entry to the store, and record its standing, before a change.
+
+        Raises BackupError if an outdated entry stays: a later run would conclude from it that the change was not made.
+        """
+        self._write_entry(self._root, self._attempt)
         path = self._attempt.path(Store(self._root))
         if self._root in self._unwritable and os.path.exists(path):
             message = f"{path} cannot be written, so the restore stops before its next change"
@@ -262,30 +269,35 @@ class Undo:
         self._record_standing()
 
     def end_part(self, part: str) -> None:
-        """Remember that a part is not half restored by this run, nor by earlier ones whose selection it covers."""
+        """Mark a part as ended in this run's entry, and in those of earlier runs whose selection this run covers."""
         self._attempt = replace(self._attempt, ended=(*self._attempt.ended, part))
-        for root, attempt in _noted(self._root, self._backup, self._site):
-            if part in attempt.parts and part not in attempt.ended and self._completes(part, attempt.parts[part]):
-                self._keep(root, replace(attempt, ended=(*attempt.ended, part)))
+        for root, attempt in _list_unfinished(self._root, self._backup, self._site):
+            if (
+                part in attempt.parts
+                and part not in attempt.ended
+                and self._covers_selection(part, attempt.parts[part])
+            ):
+                self._write_entry(root, replace(attempt, ended=(*attempt.ended, part)))
         self._record_standing()
 
     def end(self) -> None:
-        """Forget the parts that this run has ended, and a run that it continues if all parts of that have ended."""
-        for root, attempt in _noted(self._root, self._backup, self._site):
+        """Remove the parts that this run has ended from the store's entries, and clear those with no open part."""
+        for root, attempt in _list_unfinished(self._root, self._backup, self._site):
             done = set(attempt.ended) & set(self._attempt.ended)
             if done or attempt.backup == self._backup.id:
                 left = {part: names for part, names in attempt.parts.items() if part not in done}
-                self._keep(root, replace(attempt, parts=left if left.keys() - attempt.ended else {}))
+                self._write_entry(root, replace(attempt, parts=left if left.keys() - attempt.ended else {}))
 
-    def _completes(self, part: str, names: Collection[str]) -> bool:
+    def _covers_selection(self, part: str, names: Collection[str]) -> bool:
         if part not in self._selection.within:
             return True
         return bool(names) and set(names) <= set(self._selection.within[part])
 
-    def _untried(self, part: RestorablePart, plan: RestorePlan) -> list[Difference]:
-        return [item for item in _overwritten(plan) if _key(part, item) not in self._tried]
+    def _list_untried_items(self, part: RestorablePart, plan: RestorePlan) -> list[Difference]:
+        return [item for item in _list_overwritten(plan) if _build_item_key(part, item) not in self._tried]
 
-    def _write(self, plans: Plans, record: str) -> Backup:
+    def _write_copy(self, plans: Plans, record: str) -> Backup:
+        """Write and return a new backup of what these plans overwrite. Raises BackupError."""
         savers = {part.name: partial(self._save_part, part, plan) for part, plan in plans.items()}
         recipients = Recipients(self._backup.manifest.recipients)
         try:
@@ -295,7 +307,7 @@ class Undo:
                     writer.during_restore = next(iter(changers[0].saved), "")
                 return save_parts(writer, self._site, savers, record, for_undoing=True)
         except BackupError as error:
-            raise _unsavable(error) from error
+            raise _build_unsavable_error(error) from error
 
     def _save_part(self, part: RestorablePart, plan: RestorePlan, writer: BackupWriter) -> dict[str, Any]:
         self._full.pop(part.name, None)
@@ -305,8 +317,8 @@ class Undo:
             self._full[part.name] = error
             raise
 
-    def _keep(self, root: Path, attempt: RestoreAttempt) -> None:
-        """Write an attempt. A restore that overwrites nothing must work from a read-only directory too."""
+    def _write_entry(self, root: Path, attempt: RestoreAttempt) -> None:
+        """Write a run's entry to a store, or warn once: a restore that overwrites nothing may use a read-only store."""
         if root in self._unwritable:
             return
         try:
@@ -320,38 +332,38 @@ class NothingToUndo(Undo):
     """For a restore beside the live data. It leaves nothing half restored, and finishes no interrupted restore."""
 
     def name_earlier_state(self) -> None:
-        """This run continues no other."""
+        """Do nothing: this run continues no other."""
 
     def name_way_back(self) -> None:
-        """Nothing is overwritten."""
+        """Do nothing: nothing is overwritten."""
 
     def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
-        """Apps may start, however this run ends."""
+        """Record only that the copy may be incomplete. The store gets no entry, so apps may start however this ends."""
         record_standing(
             f"{part}: the live content is not changed; the copy beside it may be incomplete",
             "to start again, repeat the command with another name after --into",
         )
 
     def end_part(self, part: str) -> None:
-        """What an earlier run has left half restored stays so."""
+        """Do nothing: what an earlier run has left half restored stays so."""
 
     def end(self) -> None:
-        """Earlier runs stay noted."""
+        """Do nothing: the entries of earlier runs stay."""
 
 
-def _overwritten(plan: RestorePlan) -> list[Difference]:
+def _list_overwritten(plan: RestorePlan) -> list[Difference]:
     """Return the items of a plan that must be saved first, and can be read."""
     return [item for item in plan.feasible if item.overwrites and not item.unreadable]
 
 
-def _unsavable(error: BackupError) -> BackupError:
+def _build_unsavable_error(error: BackupError) -> BackupError:
     message = f"what the restore overwrites cannot be saved: {error.message}"
     return BackupError(message, f"name another directory with --save-to, or {error.hint or 'fix the cause'}")
 
 
-def _place(item: Difference) -> str:
+def _name_item(item: Difference) -> str:
     return f"{item.host}: {item.subject}"
 
 
-def _key(part: RestorablePart, item: Difference) -> tuple[str, str, str, str]:
+def _build_item_key(part: RestorablePart, item: Difference) -> tuple[str, str, str, str]:
     return part.name, item.host, item.subject, item.diff

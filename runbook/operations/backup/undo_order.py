@@ -1,4 +1,4 @@
-"""Which copies undo a restore that took one run or several, and what to take from each.
+"""Work out which copies undo a restore of one or several runs, and what to restore from each.
 
 A copy counts only for what its run has changed, or may have: clients have gone on writing to all else. The runs are
 undone from the last to the first. For MySQL this ends at a run of whose tables a later copy has newer rows.
@@ -71,7 +71,7 @@ class SavedRun:
 
 
 class UndoOrder:
-    """The way back from the last of `runs`, and from the earlier ones as far as it has selected the same.
+    """The steps that undo the last of `runs`, and the earlier runs as far as its selection covers them.
 
     steps: each a backup's name, with the options of its restore. remarks: what the steps do not bring back.
     """
@@ -86,7 +86,7 @@ class UndoOrder:
         self.steps: list[str] = []
         self.remarks: list[str] = []
         for run in reversed(runs):
-            self._add(run)
+            self._add_run(run)
 
     @property
     def doubtful(self) -> list[str]:
@@ -95,7 +95,7 @@ class UndoOrder:
         return tables([item for item, change in items.items() if change is ItemChange.UNKNOWN])
 
     def lines(self) -> list[str]:
-        """Return it for the operator; nothing if no copy has anything that was changed."""
+        """Return the steps and remarks as notes for the operator; only the remarks if there is no step."""
         if not self.steps:
             return self.remarks
         order = ", then ".join(self.steps)
@@ -104,33 +104,34 @@ class UndoOrder:
             return [Note.warning(f"{warning}; the earlier state is in the backup {order}"), *self.remarks]
         return [Note.detail(f"to undo this, restore the backup {order}", at_once=True), *self.remarks]
 
-    def _add(self, run: SavedRun) -> None:
+    def _add_run(self, run: SavedRun) -> None:
+        """Append the steps and remarks that undo one run, and update the tables that earlier runs must skip."""
         self.remarks += [Note.warning(f"{name}, which an interrupted run made, cannot be read") for name in run.lost]
-        items = self._database_items(run)
+        items = self._select_database_items(run)
         for copy in run.copies:
             selection = BackupSelection()
             if items and copy is run.dump:
-                selection = _selecting(run, items)
+                selection = _build_selection(run, items)
             others = [part for part in copy.parts if part != DATABASE and self._is_undone(run, copy, part)]
             selection = replace(selection, parts=(*selection.parts, *others))
             is_all = set(selection.parts) == copy.parts.keys()
             if is_all and "znodes" not in copy.parts:  # those are restored only by name
-                self.steps.append(self._named(run, copy))
+                self.steps.append(self._name_copy(run, copy))
             elif selection.named:
-                self.steps.append(f"{self._named(run, copy)} {selection.options}")
+                self.steps.append(f"{self._name_copy(run, copy)} {selection.options}")
         if run.dump and (left := tables((run.changed & run.held) - items)):
             self.remarks.append(
                 Note.warning(
                     f"undoing keeps {first(left, 10)} as after an interrupted run; to get the rows from before that "
-                    f"beside them, restore with --backup {self._named(run, run.dump)} --tables NAMES --into NAME"
+                    f"beside them, restore with --backup {self._name_copy(run, run.dump)} --tables NAMES --into NAME"
                 )
             )
-        self._newer |= _only_tables(run.held)
+        self._newer |= _filter_tables(run.held)
         self._missing -= run.held & items
-        self._missing |= _only_tables(run.covered - run.held)
+        self._missing |= _filter_tables(run.covered - run.held)
 
-    def _database_items(self, run: SavedRun) -> set[str]:
-        """Return the items to take from the dump of a run.
+    def _select_database_items(self, run: SavedRun) -> set[str]:
+        """Return the items to restore from a run's dump. Set `_has_diverged` if a later copy has newer rows of one.
 
         If one table has newer rows, all keep theirs: a transaction that wrote to two of them would survive in part.
         """
@@ -151,7 +152,7 @@ class UndoOrder:
         then, now = run.attempt.parts[part], self._selection.within.get(part)
         return not then or not now or not set(then).isdisjoint(now)
 
-    def _named(self, run: SavedRun, copy: BackupManifest) -> str:
+    def _name_copy(self, run: SavedRun, copy: BackupManifest) -> str:
         if run.root == self._runs[-1].root:
             return copy.id
         return shlex.join([copy.id, "--directory", str(run.root)])
@@ -159,26 +160,28 @@ class UndoOrder:
 
 def tables(items: Collection[str]) -> list[str]:
     """Return DATABASE.TABLE for each table among some items of MySQL, sorted."""
-    return _names(items, "table")
+    return _list_names_of_kind(items, "table")
 
 
-def _names(items: Collection[str], kind: str) -> list[str]:
+def _list_names_of_kind(items: Collection[str], kind: str) -> list[str]:
     return sorted(item.removeprefix(f"{kind} ") for item in items if item.startswith(f"{kind} "))
 
 
-def _only_tables(items: Collection[str]) -> set[str]:
+def _filter_tables(items: Collection[str]) -> set[str]:
     return {item for item in items if item.startswith("table ")}
 
 
-def _selecting(run: SavedRun, items: Set[str]) -> BackupSelection:
+def _build_selection(run: SavedRun, items: Set[str]) -> BackupSelection:
     """Return a selection from the dump of a run that has the tables among `items`, and no other table."""
-    spared = _only_tables(run.covered - items)
+    spared = _filter_tables(run.covered - items)
     if not spared:
         return BackupSelection(parts=(DATABASE,))
 
     def within(database: str, among: Set[str]) -> set[str]:
         return {item for item in among if BackupSelection(databases=(database,)).selects(DATABASE, item)}
 
-    whole = [name for name in _names(run.held, "database") if within(name, items) and not within(name, spared)]
+    whole = [
+        name for name in _list_names_of_kind(run.held, "database") if within(name, items) and not within(name, spared)
+    ]
     rest = set(items).difference(*(within(name, items) for name in whole))
-    return BackupSelection(databases=tuple(whole), tables=(*tables(rest), *_names(rest, "view")))
+    return BackupSelection(databases=tuple(whole), tables=(*tables(rest), *_list_names_of_kind(rest, "view")))

@@ -240,7 +240,7 @@ def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
     backup = save(bank.bench)
     bank.sql("UPDATE customers SET name = 'oops'")
     booking = ("BEGIN", "INSERT INTO customers (name) VALUES ('Bob')", "INSERT INTO ledger VALUES (50)", "COMMIT")
-    before(monkeypatch, Staging, "_load", lambda _: bank.sql(*booking))
+    before(monkeypatch, Staging, "_stage_table", lambda _: bank.sql(*booking))
     bank.restore(backup)
     assert bank.sql("SELECT name, amount FROM customers, ledger") == [("Ann", 100)]
     assert [[row["table"] for row in request.rows] for request in bank.asked] == [
@@ -258,7 +258,7 @@ def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
 @on_5_7
 def test_table_that_is_renamed_during_the_load_is_planned_again(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     bank.sql("INSERT INTO ledger VALUES (50)")
-    before(monkeypatch, Staging, "_load", lambda _: bank.sql("RENAME TABLE ledger TO moved"))
+    before(monkeypatch, Staging, "_stage_table", lambda _: bank.sql("RENAME TABLE ledger TO moved"))
     bank.restore()
     assert bank.values("SHOW TABLES") == {"customers", "ledger", "orders"}
     bank.undo()
@@ -287,7 +287,7 @@ def test_lock_that_is_taken_during_the_load_refuses_too(bank: Bank, monkeypatch:
     bank.sql("UPDATE customers SET name = 'oops'", "DELETE FROM ledger")
     changed = bank.bench.contents()
     with bank.bench.connect() as other:
-        before(monkeypatch, Staging, "_load", lambda _: other.query("LOCK TABLES bank.ledger READ"))
+        before(monkeypatch, Staging, "_stage_table", lambda _: other.query("LOCK TABLES bank.ledger READ"))
         with pytest.raises(
             CheckFailed, match=rf"^bank\.ledger .*other clients: connections? .*\b{other.thread_id()}\b"
         ):
@@ -357,7 +357,7 @@ LEDGER = "SELECT amount FROM ledger"
 def test_undoing_a_third_run_keeps_all_commits_if_the_first_two_replaced_nothing(bank: Bank) -> None:
     """The second one cannot know that."""
     bank.sql("INSERT INTO ledger VALUES (1)")
-    output = bank.interrupt(Staging, "_load")
+    output = bank.interrupt(Staging, "_stage_table")
     assert "database: no table was replaced" in output
     assert "to undo this" not in output
     bank.sql("INSERT INTO ledger VALUES (2)")

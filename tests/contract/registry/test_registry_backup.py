@@ -325,7 +325,7 @@ def test_deleted_image_is_no_lack(daemon: Daemon, tmp_path: Path, monkeypatch: p
     with Registry(daemon.url) as registry:
         registry.delete("a", tags(daemon)["a:1"])
     untagged = ImageName("a", Pusher(daemon.url).image("a", None, (OWN,))["digest"])
-    monkeypatch.setattr(RegistryPart, "_used", lambda *_: {ImageName("a", "1"), untagged})
+    monkeypatch.setattr(RegistryPart, "_list_used_images", lambda *_: {ImageName("a", "1"), untagged})
     manifest = saved(part(daemon), tmp_path / "store").manifest
     assert (manifest.health("registry").lacks, manifest.health("registry").holds) == (
         {},

@@ -209,7 +209,7 @@ def test_verify_requires_the_data_of_the_named_apps(tmp_path: Path, app: str, ho
     made(store, 1, site="site", data={"apps": ["/wiki"]})
     operation = Mock(_root=store.root, _chosen=["data"], _recipients=Recipients(), arguments=Mock(data=(app,)))
     operation.site.name = "site"
-    assert BackUp._is_intact(operation).holds is holds
+    assert BackUp._check_last_backup(operation).holds is holds
 
 
 def test_a_backup_does_not_hold_all_earlier_ones_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -90,11 +90,13 @@ class AppDefinitions(RestorablePart):
     def preview(self) -> str:
         with Marathon.of(self.site) as marathon:
             apps = marathon.apps()
-        return "; not covered: ".join([plural(len(apps), "app"), *self._uncovered_data(apps)])
+        return "; not covered: ".join([plural(len(apps), "app"), *self._describe_unsaved_data(apps)])
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         with _OneVersion.of(self.site) as marathon:
-            apps = with_known_health(_with_tasks(marathon).values(), lambda: _with_tasks(marathon).values())
+            apps = with_known_health(
+                _fetch_apps_with_tasks(marathon).values(), lambda: _fetch_apps_with_tasks(marathon).values()
+            )
             groups, pods = marathon.group_dependencies(), marathon.pods()
             version = marathon.info()["version"]
         saved = {
@@ -104,11 +106,12 @@ class AppDefinitions(RestorablePart):
         writer.add_json(
             ENTRY, {"apps": saved, "groups": groups, "registry": self.site.registry_address, "version": version}
         )
-        writer.uncovered += [*self._uncovered_data(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
+        writer.uncovered += [*self._describe_unsaved_data(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
         return {"text": plural(len(apps), "app"), "holds": sorted(f"app {name}" for name in saved)}
 
-    def _uncovered_data(self, apps: Sequence[App]) -> list[str]:
-        covered = {*self.selection.data, self._mysql}
+    def _describe_unsaved_data(self, apps: Sequence[App]) -> list[str]:
+        """Describe the data and the files on the hosts that `apps` use and this backup does not save."""
+        covered = {*self.selection.data, self._mysql_app_id}
         saved = [
             *known_paths(self.site),
             *(path for app in apps if app["id"] in covered for path in directories_of(app)),
@@ -122,15 +125,15 @@ class AppDefinitions(RestorablePart):
         return texts
 
     @property
-    def _mysql(self) -> str | None:
-        """The id of the app that chapter 6 deploys, with the files and checks that it needs."""
+    def _mysql_app_id(self) -> str | None:
+        """The id of the MySQL app, which only chapter 6 deploys; None if the site has no MySQL image."""
         return app_id(self.site.mysql.app) if self.site.mysql.image in self.site.images else None
 
     def needs(self, backup: Backup) -> list[str]:
         saved = backup.json(ENTRY)["apps"]
-        if self._mysql in self.selection.apps:
+        if self._mysql_app_id in self.selection.apps:
             hint = "run chapter 6 of the rollout; for its data, restore with --only database"
-            raise BackupError(f"{self._mysql} is MySQL, which a restore does not deploy", hint)
+            raise BackupError(f"{self._mysql_app_id} is MySQL, which a restore does not deploy", hint)
         if missing := [name for name in self.selection.apps if name not in saved]:
             hint = f"its apps are {first(list(saved), NAMED) or 'none'}"
             raise BackupError(f"backup {backup.id} has no app {', '.join(missing)}", hint)
@@ -139,11 +142,11 @@ class AppDefinitions(RestorablePart):
     def plan(self, backup: Backup) -> RestorePlan:
         content = backup.json(ENTRY)
         moved = MovedAddresses.of(backup, self.site)
-        saved = {name: self._saved(app, content, moved) for name, app in content["apps"].items()}
-        chosen = self._chosen_apps(saved)
+        saved = {name: self._build_saved_app(app, content, moved) for name, app in content["apps"].items()}
+        chosen = self._select_apps(saved)
         with _OneVersion.of(self.site) as marathon:
-            current = _with_tasks(marathon)
-            chosen, notes = _adapted(marathon, chosen, saved.values(), current)
+            current = _fetch_apps_with_tasks(marathon)
+            chosen, notes = _adapt_to_marathon(marathon, chosen, saved.values(), current)
             writers = DataWriters(self.site, [app.definition for app in chosen])
             planner = AppPlanner(self.site, marathon, content.get("version", ""), writers)
             restores = [item for app in chosen if (item := planner.plan(app, current.get(app.id)))]
@@ -151,35 +154,46 @@ class AppDefinitions(RestorablePart):
         imageless = {item.app.id: text for item in restores if (text := images.obstacle(item, self.coming))}
         if not self.selection.apps:  # one lost image must not keep all apps away; for named ones it is a precondition
             restores = [replace(item, obstacle=imageless.get(item.app.id, item.obstacle)) for item in restores]
-        notes += [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
-        if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
+        notes += [
+            note for item in restores if item.sends for note in self._list_app_notes(item, backup, content, moved)
+        ]
+        if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql_app_id})):
             notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
-        rows = tuple(map(_difference, restores))
-        return _AppsPlan(rows, tuple(_requests(restores)), tuple(notes), restores, saved, imageless)
+        rows = tuple(map(_build_difference, restores))
+        return _AppsPlan(rows, tuple(_build_gate_requests(restores)), tuple(notes), restores, saved, imageless)
 
-    def _chosen_apps(self, saved: Mapping[str, SavedApp]) -> list[SavedApp]:
+    def _select_apps(self, saved: Mapping[str, SavedApp]) -> list[SavedApp]:
         """Return the selected apps in the order of their restore, without that of MySQL."""
         names = self.selection.apps or saved
-        return [saved[name] for name in _in_order(saved) if name in names and saved[name].id != self._mysql]
+        return [
+            saved[name]
+            for name in _sort_by_dependencies(saved)
+            if name in names and saved[name].id != self._mysql_app_id
+        ]
 
-    def _saved(self, app: Mapping[str, Any], content: Mapping[str, Any], moved: MovedAddresses) -> SavedApp:
+    def _build_saved_app(self, app: Mapping[str, Any], content: Mapping[str, Any], moved: MovedAddresses) -> SavedApp:
+        """Return an app of the backup with the current host and registry addresses, and all its dependencies."""
         definition = deepcopy(app["definition"])
         for words in definition.get("constraints") or ():
             if words[0] in ("hostname", "@hostname") and len(words) == 3:
-                words[2] = _moved_pattern(words[2], moved)
+                words[2] = _replace_constraint_addresses(words[2], moved)
         registry, _, rest = docker_of(definition).get("image", "").partition("/")
         if rest and any(mark in registry for mark in ".:"):  # otherwise it is a user of Docker Hub
             own = self.site.registry_address if registry == content["registry"] else None
             docker_of(definition)["image"] = f"{own or moved.replace(registry)}/{rest}"
         inherited = (
-            name for group, names in content["groups"].items() if _is_in(definition["id"], group) for name in names
+            name
+            for group, names in content["groups"].items()
+            if _is_same_or_member(definition["id"], group)
+            for name in names
         )
         needs = tuple(sorted({*dependencies_of(definition), *inherited}))
         return SavedApp(definition, tuple(map(moved.replace, app["hosts"])), app["ran"], needs)
 
-    def _notes(
+    def _list_app_notes(
         self, item: AppRestore, backup: Backup, content: Mapping[str, Any], moved: MovedAddresses
     ) -> Iterator[str]:
+        """Yield the plan's notes on one app: old addresses, instances that did not run, unsaved data, and groups."""
         name = item.app.id
         values = field_values(without_fields(item.app.definition, ["constraints", "container.docker.image"]))
         if stale := [path for path, value in values.items() if moved.replace(value) != value]:
@@ -192,22 +206,22 @@ class AppDefinitions(RestorablePart):
             for text in backup.manifest.uncovered:
                 if text.startswith(f"the data of {name} in "):
                     yield Note.warning(f"the backup does not have {text}")
-            if groups := [group for group in content["groups"] if _is_in(name, group)]:
+            if groups := [group for group in content["groups"] if _is_same_or_member(name, group)]:
                 yield f"{name}: the dependencies of {', '.join(groups)} set the order, but are not sent to Marathon"
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         assert isinstance(plan, _AppsPlan)
         names = [item.app.id for item in plan.restores if item.sends and not item.obstacle]
         claim = "no deployment locks an app that is restored"
-        conditions = [Precondition(claim, partial(self._are_unlocked, names), patience=20.0)] if names else []
+        conditions = [Precondition(claim, partial(self._check_no_deployment, names), patience=20.0)] if names else []
         return conditions + [
             Precondition(f"{name} has its image", partial(CheckOutcome, False, plan.imageless[name]), patience=0)
             for name in names
             if name in plan.imageless
         ]
 
-    def _are_unlocked(self, names: Sequence[str]) -> CheckOutcome:
-        """Marathon refuses to change an app during its deployment, and that of a bad release never ends."""
+    def _check_no_deployment(self, names: Sequence[str]) -> CheckOutcome:
+        """Check that no deployment locks these apps: Marathon would refuse a change, and a bad release never ends."""
         with Marathon.of(self.site) as marathon:
             deployments = marathon.deployments()
         locks = [f"{item['id']} locks {name}" for item in deployments for name in item["affectedApps"] if name in names]
@@ -218,7 +232,10 @@ class AppDefinitions(RestorablePart):
         return CheckOutcome(not locks, first(locks, NAMED) or "none is being deployed", hint=hint)
 
     def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
-        """An app that fails, or cannot be created, stops those that depend on it; the others continue."""
+        """Restore the planned apps in Marathon, and return the reason for each that failed.
+
+        An app that fails, or cannot be created, stops those that depend on it; the others continue.
+        """
         assert isinstance(plan, _AppsPlan)
         failures = dict(plan.imageless)
         absent = [item.app.id for item in plan.restores if item.obstacle and not item.exists]
@@ -230,7 +247,9 @@ class AppDefinitions(RestorablePart):
             for done, item in enumerate(feasible):
                 emit_progress("restore apps", host="marathon", done=done, total=len(feasible))
                 if stopped := [
-                    name for name in (*absent, *failures) if any(_is_in(name, need) for need in item.app.needs)
+                    name
+                    for name in (*absent, *failures)
+                    if any(_is_same_or_member(name, need) for need in item.app.needs)
                 ]:
                     failures[item.app.id] = f"not changed, because it depends on {', '.join(stopped)}"
                     continue
@@ -246,6 +265,10 @@ class AppDefinitions(RestorablePart):
     def _restore_app(
         self, planner: AppPlanner, images: AppImages, item: AppRestore, saved: Mapping[str, SavedApp]
     ) -> None:
+        """Send an app's saved definition to Marathon, and wait for its instances, as far as `item` plans that.
+
+        The app is deleted first if the plan says so. Raises StepFailed if it has changed since the plan.
+        """
         marathon = planner.marathon
         app = item.app
         step = DeployedApp(self.site, app.definition)
@@ -271,7 +294,7 @@ class AppDefinitions(RestorablePart):
             step.verify(marathon, None, applied)
 
 
-def _with_tasks(marathon: Marathon) -> dict[str, App]:
+def _fetch_apps_with_tasks(marathon: Marathon) -> dict[str, App]:
     """Return all apps by id, each with its tasks, from two requests."""
     tasks = defaultdict(list)
     for task in marathon.tasks():
@@ -279,10 +302,10 @@ def _with_tasks(marathon: Marathon) -> dict[str, App]:
     return {app["id"]: {**app, "tasks": tasks[app["id"]]} for app in marathon.apps()}
 
 
-def _adapted(
+def _adapt_to_marathon(
     marathon: Marathon, apps: Sequence[SavedApp], saved: Iterable[SavedApp], current: Mapping[str, App]
 ) -> tuple[list[SavedApp], list[str]]:
-    """Return the apps without what Marathon would refuse now, and a note for each such deviation from the backup."""
+    """Return the apps without the dependencies and service ports that Marathon would refuse now, and a note on each."""
     adapted, notes = [], []
     holders = service_ports.holders(current.values())
     reserved = {*holders, *service_ports.holders(app.definition for app in saved)}
@@ -303,7 +326,8 @@ def _adapted(
     return adapted, notes
 
 
-def _difference(restore: AppRestore) -> Difference:
+def _build_difference(restore: AppRestore) -> Difference:
+    """Return the plan's row for one app."""
     return Difference(
         "marathon",
         f"app {restore.app.id}",
@@ -317,19 +341,19 @@ def _difference(restore: AppRestore) -> Difference:
 def _require_dependencies(marathon: Marathon, app: SavedApp, saved: Mapping[str, SavedApp]) -> None:
     """Raise CheckFailed unless the apps and groups that `app` depends on are running."""
     for need in app.needs:
-        members = [other for name, other in saved.items() if _is_in(name, need)]
+        members = [other for name, other in saved.items() if _is_same_or_member(name, need)]
         if members and all(other.ran for other in members):  # what did not run then is not needed now
             require([Precondition(f"{need} runs before {app.id}", partial(dependency_runs, marathon, need))])
 
 
-def _is_in(app: str, app_or_group: str) -> bool:
+def _is_same_or_member(app: str, app_or_group: str) -> bool:
     return f"{app}/".startswith(f"{app_or_group.rstrip('/')}/")
 
 
-def _in_order(apps: Mapping[str, SavedApp]) -> list[str]:
-    """Return the ids, each after those that it needs. Raises BackupError for a cycle, which Marathon refuses too."""
+def _sort_by_dependencies(apps: Mapping[str, SavedApp]) -> list[str]:
+    """Return the app ids, each after its dependencies. Raises BackupError for a cycle, which Marathon refuses too."""
     needed = {
-        name: [other for need in app.needs for other in apps if other != name and _is_in(other, need)]
+        name: [other for need in app.needs for other in apps if other != name and _is_same_or_member(other, need)]
         for name, app in apps.items()
     }
     try:
@@ -338,13 +362,13 @@ def _in_order(apps: Mapping[str, SavedApp]) -> list[str]:
         raise BackupError(f"apps depend on each other: {' -> '.join(error.args[1])}", "use another backup") from error
 
 
-def _moved_pattern(value: str, moved: MovedAddresses) -> str:
-    """Return the value of a constraint with the new addresses. That of LIKE is a regular expression."""
+def _replace_constraint_addresses(value: str, moved: MovedAddresses) -> str:
+    """Return a constraint's value with the new addresses, also where a LIKE pattern escapes their dots."""
     escaped = {old.replace(".", "\\."): new.replace(".", "\\.") for old, new in moved.new.items()}
     return MovedAddresses({**escaped, **moved.new}).replace(value)
 
 
-def _requests(restores: Sequence[AppRestore]) -> Iterator[GateRequest]:
+def _build_gate_requests(restores: Sequence[AppRestore]) -> Iterator[GateRequest]:
     """Yield one request for each gate, with every task that may end."""
     for gate in sorted({gate for item in restores for gate in item.gates}):
         concerned = [item for item in restores if gate in item.gates]

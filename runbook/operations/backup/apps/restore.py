@@ -1,4 +1,4 @@
-"""What the restore of one app does, which gates it needs, and what prevents it."""
+"""Plan the restore of one app: its changes, the gates that it needs, and any obstacle."""
 
 from __future__ import annotations
 
@@ -88,19 +88,20 @@ class AppPlanner:
     writers: DataWriters | None = None
 
     def plan(self, app: SavedApp, current: App | None) -> AppRestore | None:
-        """Return what the restore of an app would do; None if it is as in the backup. Raises ServiceError."""
+        """Return the planned restore of an app; None if the app equals the backup. Raises ServiceError."""
         try:
-            return self._plan(app, current)
+            return self._choose_restore(app, current)
         except StepFailed as error:
             summary = "create" if current is None else "change"
             return AppRestore(app, summary, exists=current is not None, obstacle=f"{error.message}; {error.hint}")
 
-    def _with_writers(self, transition: AppTransition) -> AppTransition:
+    def _add_other_writers(self, transition: AppTransition) -> AppTransition:
         return (self.writers or DataWriters(self.site)).beside(transition)
 
-    def _plan(self, app: SavedApp, current: App | None) -> AppRestore | None:
+    def _choose_restore(self, app: SavedApp, current: App | None) -> AppRestore | None:
+        """Plan to create, update, recreate or only await an app. Return None if there is nothing to do."""
         if current is None:
-            return self._creation(app)
+            return self._plan_creation(app)
         current = self.marathon.with_task_definitions(current)
         desired = without_fields(app.definition, self.marathon.dropped_fields(app.definition))
         if not (differing := differences(desired, current)):
@@ -110,14 +111,15 @@ class AppPlanner:
         try:
             update_of(desired, differing)
         except AppInvalid as error:
-            return self._recreation(app, current, summary, error.message)
-        if not only_scales(differing) and (obstacle := self._refusal(app, current)):
+            return self._plan_recreation(app, current, summary, error.message)
+        if not only_scales(differing) and (obstacle := self._describe_refusal(app, current)):
             return AppRestore(app, summary, obstacle=obstacle)
         transition = replace(AppTransition.between(current, desired), restarts=not only_scales(differing))
-        transition = self._with_writers(transition)
-        return self._change(app, summary, transition, transition.gate or (CHANGE if transition.ending else None))
+        transition = self._add_other_writers(transition)
+        return self._plan_change(app, summary, transition, transition.gate or (CHANGE if transition.ending else None))
 
-    def _change(self, app: SavedApp, summary: str, transition: AppTransition, *needed: str | None) -> AppRestore:
+    def _plan_change(self, app: SavedApp, summary: str, transition: AppTransition, *needed: str | None) -> AppRestore:
+        """Plan a change of an existing app, with the `needed` gates and a gate row for each affected task."""
         gates = tuple(gate for gate in needed if gate)
         summary = f"{summary}; {transition.cost}"
         consequence = f"{summary}; {transition.describe(self.site.names)}" if transition.gate else summary
@@ -126,10 +128,11 @@ class AppPlanner:
         rows = tuple((app.id, task, host, consequence) for task, host, *_ in transition.rows(self.site.names))
         return AppRestore(app, summary, starts=transition.starts, gates=gates, rows=rows if gates else ())
 
-    def _creation(self, app: SavedApp) -> AppRestore:
-        if obstacle := self._refusal(app, None):
+    def _plan_creation(self, app: SavedApp) -> AppRestore:
+        """Plan to create a missing app. It needs a gate if it may start without its data, or `transition` has one."""
+        if obstacle := self._describe_refusal(app, None):
             return AppRestore(app, "create", exists=False, obstacle=obstacle)
-        transition = self._with_writers(AppTransition.creating(app.definition))
+        transition = self._add_other_writers(AppTransition.creating(app.definition))
         summary = f"create; {transition.cost}"
         creation = AppRestore(app, summary, exists=False, starts=transition.starts)
         volumes, target = data_volumes(app.definition), tied_to(app.definition)
@@ -142,18 +145,18 @@ class AppPlanner:
             consequence += f"; it may start without its data on {hosts}"
         return replace(creation, gates=(MOVE_DATA,), rows=((app.id, "", "", consequence),))
 
-    def _recreation(self, app: SavedApp, current: App, summary: str, cause: str) -> AppRestore:
-        """Return the restore of an app that has gained a field which no update removes."""
-        if risk := self._risk_of_deleting(app, current):
+    def _plan_recreation(self, app: SavedApp, current: App, summary: str, cause: str) -> AppRestore:
+        """Plan to delete and create an app, because no update removes its new field. Any risk becomes an obstacle."""
+        if risk := self._describe_deletion_risk(app, current):
             return AppRestore(
                 app, summary, obstacle=f"{cause}; {risk}; if you accept that, delete it and restore again"
             )
-        transition = self._with_writers(AppTransition(current, app.definition))
+        transition = self._add_other_writers(AppTransition(current, app.definition))
         summary = f"delete and create it, with no task in between, to {summary}"
-        return replace(self._change(app, summary, transition, DELETE, transition.gate), deletes=True)
+        return replace(self._plan_change(app, summary, transition, DELETE, transition.gate), deletes=True)
 
-    def _risk_of_deleting(self, app: SavedApp, current: App) -> str:
-        """Return what deleting the app could lose for good; empty if it is known to come back."""
+    def _describe_deletion_risk(self, app: SavedApp, current: App) -> str:
+        """Describe what deleting the app could lose for good; empty if the app can safely be created again."""
         if any(volume.storage is Storage.PERSISTENT for volume in data_volumes(current)):
             return "deleting the app destroys its persistent volumes"
         info = self.marathon.info()
@@ -166,7 +169,7 @@ class AppPlanner:
             return f"it would lose its dependency on {', '.join(withheld)}"
         return ""
 
-    def _refusal(self, app: SavedApp, current: App | None) -> str:
+    def _describe_refusal(self, app: SavedApp, current: App | None) -> str:
         reasons = "; ".join(refusals(app.definition, current, self.marathon.info(), list))
         hint = "get the definition with `runbook backup extract`, correct it, and deploy it"
         return f"this Marathon would refuse it: {reasons}; {hint}" if reasons else ""
@@ -184,25 +187,28 @@ class AppImages:
         image = ImageName.parse(image_of(item.app.definition))
         if obstacle := self.obstacle(item, ()):
             raise StepFailed(f"not changed, because {obstacle}", "then restore the app again")
-        if item.deletes and self._pulls(item) and not self._answers:
+        if item.deletes and self._needs_site_image(item) and not self._answers:
             hint = "start the registry, and restore the app again"
             raise StepFailed(f"not deleted, because the registry cannot be asked for its image {image}", hint)
 
     def obstacle(self, item: AppRestore, coming: Collection[str]) -> str:
-        """Return which image an app lacks; empty if none, or if it is among the items `coming` back before the app."""
-        if not self._pulls(item):
+        """Describe the image that an app lacks; empty if it lacks none, or the image is `coming` in this restore."""
+        if not self._needs_site_image(item):
             return ""
         image = ImageName.parse(image_of(item.app.definition))
         if f"image {image}" in coming or not self.is_missing(item):
             return ""
         return f"the registry does not serve its image {image}; push it, or restore it with --images {image}"
 
-    def _pulls(self, item: AppRestore) -> bool:
+    def _needs_site_image(self, item: AppRestore) -> bool:
         return item.starts and image_of(item.app.definition).startswith(f"{self._site.registry_address}/")
 
     def is_missing(self, item: AppRestore) -> bool:
-        """Return whether a restore starts tasks with an image that the registry is known not to serve."""
-        if not (self._answers and self._pulls(item)):
+        """Return whether a restore starts tasks with an image that the registry is known not to serve.
+
+        If the registry cannot be queried, warn, return False, and query it no more.
+        """
+        if not (self._answers and self._needs_site_image(item)):
             return False
         name = ImageName.parse(image_of(item.app.definition))
         try:

@@ -13,8 +13,8 @@ from runbook.services.marathon.definitions import App, port_mappings_of
 
 
 def holders(apps: Iterable[App]) -> dict[int, str]:
-    """Return the id of an app that has each service port."""
-    return {port: app["id"] for app in apps for port in _ports(app) if port}
+    """Return, by service port, the id of an app that uses the port."""
+    return {port: app["id"] for app in apps for port in _list_service_ports(app) if port}
 
 
 def successors(saved: App, current: App | None, taken: Collection[int], reserved: set[int]) -> dict[int, int]:
@@ -26,11 +26,11 @@ def successors(saved: App, current: App | None, taken: Collection[int], reserved
     """
     if saved.get("requirePorts") and not port_mappings_of(saved):
         return {}
-    own, chosen = _ports(current) if current else [], {}
-    for position, port in enumerate(_ports(saved)):
+    own, chosen = _list_service_ports(current) if current else [], {}
+    for position, port in enumerate(_list_service_ports(saved)):
         if port not in taken or port in own:
             continue
-        if position < len(own) and own[position] not in _ports(saved):
+        if position < len(own) and own[position] not in _list_service_ports(saved):
             chosen[port] = own[position]
         else:
             chosen[port] = next(free for free in count(port) if free not in reserved)
@@ -39,7 +39,7 @@ def successors(saved: App, current: App | None, taken: Collection[int], reserved
 
 
 def replaced(saved: App, successors: Mapping[int, int]) -> App:
-    """Return a definition with other service ports."""
+    """Return a copy of a definition in which each service port in `successors` is replaced."""
     app = deepcopy(saved)
     for field, entries in (("servicePort", port_mappings_of(app)), ("port", app.get("portDefinitions"))):
         for entry in entries or ():
@@ -50,7 +50,7 @@ def replaced(saved: App, successors: Mapping[int, int]) -> App:
     return app
 
 
-def _ports(app: App) -> list[int]:
+def _list_service_ports(app: App) -> list[int]:
     if mappings := port_mappings_of(app):
         return [mapping.get("servicePort", 0) for mapping in mappings]
     return [definition.get("port", 0) for definition in app.get("portDefinitions") or ()] or app.get("ports") or []

@@ -27,29 +27,29 @@ class DataBeside(DataPart):
         self._into = into
 
     def plan(self, backup: Backup) -> DataPlan:
-        """Raises BackupError if the path is in use."""
-        copies = self._copies(backup)
+        """Plan to unpack each selected directory at its new path. Raises BackupError if the path is in use."""
+        copies = self._locate_copies(backup)
         for host in sorted({source.host for source in copies}):
             self._require_unused(backup, host)
         differences = tuple(
-            _difference(target, f"unpack {source.path}: {self._summary(backup, target)}")
+            _build_difference(target, f"unpack {source.path}: {self._summarize_saved(backup, target)}")
             for source, target in copies.items()
         )
-        return DataPlan(differences, notes=tuple(self._limits(backup)), replaced=list(copies.values()))
+        return DataPlan(differences, notes=tuple(self._list_gaps(backup)), replaced=list(copies.values()))
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
         differences = []
-        for target in self._copies(backup).values():
+        for target in self._locate_copies(backup).values():
             if target.state.kind != "directory":
-                differences.append(_difference(target, "missing"))
-            elif self._difference(backup, target):
-                differences.append(_difference(target, "differs from the backup"))
+                differences.append(_build_difference(target, "missing"))
+            elif self._compare_directory(backup, target):
+                differences.append(_build_difference(target, "differs from the backup"))
         return differences
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         assert isinstance(plan, DataPlan)
         return [
-            Precondition(f"there is room for {target.directory}", partial(self._has_room, backup, plan, target))
+            Precondition(f"there is room for {target.directory}", partial(self._check_room, backup, plan, target))
             for target in plan.replaced
         ]
 
@@ -57,14 +57,14 @@ class DataBeside(DataPart):
         assert isinstance(plan, DataPlan)
         reasons = {}
         for target in plan.replaced:
-            if not self._has_attributes(backup, target, self._unpack(backup, target)):
+            if not self._has_attributes(backup, target, self._unpack_archive(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
-            self._run(target, target.directory.place_script(), "create")
+            self._run_script(target, target.directory.place_script(), "create")
         return reasons
 
-    def _copies(self, backup: Backup) -> dict[AppDirectory, DataTarget]:
-        """Return the target of each selected directory that is not within another."""
-        saved = self._saved(backup)
+    def _locate_copies(self, backup: Backup) -> dict[AppDirectory, DataTarget]:
+        """Return the target at or below `into` for each selected directory that is not within another."""
+        saved = self._select_saved(backup)
         sources = [source for source in saved if not any(other.contains(source) for other in saved.keys() - {source})]
         copies = {}
         for source in sources:
@@ -77,6 +77,7 @@ class DataBeside(DataPart):
         return copies
 
     def _require_unused(self, backup: Backup, host: str) -> None:
+        """Raise BackupError if `into` exists on `host`, is reserved, or overlaps the data of an app or a container."""
         place = AppDirectory(host, self._into)
         if self.hosts.reading(host).value(LinkStatus(place.path)) is not None:
             raise BackupError(f"{place} exists, and --into overwrites nothing", _HINT)
@@ -90,5 +91,5 @@ class DataBeside(DataPart):
                 raise BackupError(f"{place} overlaps {path}, to which an app or a container writes", _HINT)
 
 
-def _difference(target: DataTarget, summary: str) -> Difference:
+def _build_difference(target: DataTarget, summary: str) -> Difference:
     return Difference(target.directory.host, target.directory.item, summary, overwrites=False)

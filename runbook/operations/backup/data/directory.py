@@ -181,24 +181,24 @@ class AppDirectory:
         return f"{self.path}.before-restore-{now:%Y%m%dT%H%M%SZ}"
 
     def mark_script(self) -> str:
-        """Return the sh text that gives `staged` its label of SELinux, and notes that the switch begins."""
+        """Return the sh text that gives `staged` the directory's SELinux label, and creates the switch marker."""
         return _BEGIN.format(directory=quote(self.path), staged=quote(self.staged.path), mark=_MARK)
 
     def swap_script(self, now: datetime) -> str:
-        """Return the sh text that moves it aside, and `staged` into its place."""
+        """Return the sh text that moves the directory aside, and `staged` into its place."""
         aside = quote(self.name_former(now))
         return _SWAP.format(directory=quote(self.path), staged=quote(self.staged.path), aside=aside)
 
     def place_script(self) -> str:
-        """Return the sh text that gives `staged` this name, and fails if something has that name."""
+        """Return the sh text that renames `staged` to this path, and fails if the path exists."""
         return _PLACE.format(directory=quote(self.path), staged=quote(self.staged.path))
 
     def unmark_script(self) -> str:
-        """Return the sh text that notes that all directories are switched."""
+        """Return the sh text that removes the switch marker, once all directories are switched."""
         return f"cat >/dev/null\nrm -f {quote(self.path + _MARK)}\n"
 
     def examine(self, hosts: Hosts) -> DirectoryState:
-        """Return what is at the path now. Raises FactUnknown."""
+        """Read the directory's state from its host, with any traces of a restore. Raises FactUnknown."""
         host = hosts.reading(self.host)
         resolved = host.need(RealPath(self.path))
         paths = [PathStatus(resolved + suffix) for suffix in ("", _MARK, _STAGED)]
@@ -224,7 +224,7 @@ class AppDirectory:
         return host.existing(RealPath(path) for container in containers for path in container.writable_paths)
 
     def archive(self, hosts: Hosts, warnings: list[str], *, listed: bool = False) -> Generator[bytes, None, None]:
-        """Yield its archive. Then add to `warnings` the files that tar padded, missed, or found changing.
+        """Yield the directory as a tar archive. Then add to `warnings` the files that tar padded, missed or saw change.
 
         `listed`: begin with the list of its files, for `archives.counted`.
         """
@@ -239,7 +239,7 @@ class AppDirectory:
         warnings += [line.removeprefix("tar: ") for line in lines if line]
 
     def summary(self, hosts: Hosts) -> TreeSummary:
-        """Read all that it has now."""
+        """Read the whole directory from its host, and return the summary of its files."""
         return TreeSummary.read(self.archive(hosts, []), str(self))
 
 

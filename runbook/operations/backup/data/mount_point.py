@@ -97,12 +97,14 @@ class MountedDirectory(AppDirectory):
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`. An earlier switch can then not be continued."""
-        return self._prepare_script() + _INVALIDATE + super().unpack_script()
+        return self._build_prepare_script() + _INVALIDATE + super().unpack_script()
 
     def swap_script(self, now: datetime) -> str:
-        """Return the sh text that moves its entries aside, and those of `staged` in; or that continues to do so."""
+        """Return the sh text that moves the entries aside and those of `staged` in, or resumes such a switch."""
         aside = quote(self.name_former(now))
-        return self._prepare_script() + _SWAP.format(aside=aside, digest=quote(self.digest), work=WORK, xattrs=XATTRS)
+        return self._build_prepare_script() + _SWAP.format(
+            aside=aside, digest=quote(self.digest), work=WORK, xattrs=XATTRS
+        )
 
-    def _prepare_script(self) -> str:
+    def _build_prepare_script(self) -> str:
         return _PREPARE.format(directory=quote(self.path), work=WORK, staged=WORK_STAGED, switch=WORK_SWITCH)

@@ -95,14 +95,14 @@ class DataPart(RestorablePart):
         return DataSurvey(self.hosts, self.selection.data).save(writer)
 
     def needs(self, backup: Backup) -> list[str]:
-        return sorted(directory.entry for directory in self._saved(backup))
+        return sorted(directory.entry for directory in self._select_saved(backup))
 
     def plan(self, backup: Backup) -> DataPlan:
         differences, replaced, switched, rows = [], [], [], []
-        notes = self._limits(backup)
-        for target in self._targets(backup):
+        notes = self._list_gaps(backup)
+        for target in self._resolve_targets(backup):
             directory = target.directory
-            if difference := self._difference(backup, target):
+            if difference := self._compare_directory(backup, target):
                 differences.append(difference)
                 replaced.append(target)
                 rows.append((directory.host, directory.path, ", ".join(sorted(target.apps)), difference.summary))
@@ -138,15 +138,18 @@ class DataPart(RestorablePart):
         assert isinstance(plan, DataPlan)
         claims = []
         for target in plan.replaced:
-            replaceable = partial(self._is_replaceable, backup, plan, target)
-            claims += [self._unused(target), Precondition(f"{target.directory} can be replaced", replaceable)]
+            replaceable = partial(self._check_replaceable, backup, plan, target)
+            claims += [
+                self._build_unused_precondition(target),
+                Precondition(f"{target.directory} can be replaced", replaceable),
+            ]
         return claims
 
     def half_restored(self, backup: Backup) -> Sequence[str]:
-        """Raises HostUnreachable only if no other host shows a directory that is half restored."""
+        """Return the directories with a switch marker. Raises HostUnreachable only if the reachable hosts have none."""
         marked = []
         errors: dict[str, HostUnreachable] = {}
-        for directory in self._saved(backup):
+        for directory in self._select_saved(backup):
             try:
                 if directory.host not in errors and directory.examine(self.hosts).marked:
                     marked.append(directory.item)
@@ -162,37 +165,37 @@ class DataPart(RestorablePart):
         for target in plan.replaced:
             if target.is_continued:
                 continue
-            if not self._has_attributes(backup, target, self._unpack(backup, target)):
+            if not self._has_attributes(backup, target, self._unpack_archive(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
-        require(self._unused(target) for target in plan.replaced)  # unpacking may have taken hours
+        require(self._build_unused_precondition(target) for target in plan.replaced)  # unpacking may have taken hours
         for target in plan.replaced:
             self._require_in_place(target)
         for target in plan.replaced:
-            self._run(target, target.directory.mark_script(), "mark")
+            self._run_script(target, target.directory.mark_script(), "mark")
         now = datetime.now(UTC)
         for target in plan.replaced:
-            self._run(target, target.directory.swap_script(now), "replace")
+            self._run_script(target, target.directory.swap_script(now), "replace")
         for target in plan.replaced:  # a restored directory may have brought a link
             self._require_in_place(target)
             if target.is_continued and not self._has_attributes(backup, target, self._require_as_saved(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
         for target in (*plan.replaced, *plan.switched):
-            self._run(target, target.directory.unmark_script(), "finish")
+            self._run_script(target, target.directory.unmark_script(), "finish")
         return reasons
 
-    def _unpack(self, backup: Backup, target: DataTarget) -> TreeSummary:
-        """Unpack an archive beside its directory, and return it as read back. Raises StepFailed if its files differ."""
+    def _unpack_archive(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        """Unpack an archive into `staged` on the host, and return its summary. Raises StepFailed if it differs."""
         directory = target.directory
         session, total = self.hosts.session(directory.host), backup.entry(target.entry).size
         chunks = backup.chunks(target.entry)
         write_stream(session, directory.unpack_script(), chunks, f"unpack {directory.path}", total=total)
         unpacked = directory.staged.summary(self.hosts)
-        if unpacked != self._summary(backup, target):
+        if unpacked != self._summarize_saved(backup, target):
             message = f"{directory.staged} differs from the backup after unpacking; this run has replaced no directory"
             raise StepFailed(message, "check that disk, and that root can set owners and modes on it; restore again")
         return unpacked
 
-    def _run(self, target: DataTarget, script: str, verb: str) -> None:
+    def _run_script(self, target: DataTarget, script: str, verb: str) -> None:
         write_stream(self.hosts.session(target.directory.host), script, [], f"{verb} {target.directory.path}")
 
     def _require_in_place(self, target: DataTarget) -> None:
@@ -204,14 +207,14 @@ class DataPart(RestorablePart):
                 raise BackupError(message, "restore again: the plan then names that directory")
 
     def _require_as_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
-        """Return a directory as read back after a continued switch. Raises StepFailed if its files differ."""
+        """Return a directory's summary after a resumed switch. Raises StepFailed if it differs from the backup."""
         current = target.directory.summary(self.hosts)
-        if current != self._summary(backup, target):
+        if current != self._summarize_saved(backup, target):
             message = f"{target.directory} differs from the backup: it was changed after a restore was interrupted"
             raise StepFailed(message, "restore again: that moves its files aside too")
         return current
 
-    def _saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
+    def _select_saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
         """Return the apps of each selected directory. Raises BackupError for an unknown app or host."""
         recorded = [backup.entry(name).facts for name in backup.names("data/")]
         saved = {AppDirectory(item["host"], item["path"]): set(item["apps"]) for item in recorded}
@@ -223,13 +226,15 @@ class DataPart(RestorablePart):
             backup.entry(directory.entry)  # its facts must match its name, which has no `..`
             if directory.host not in self.site.names.values():
                 message = f"the data of {min(apps)} is from {directory.host}, and the site has no such host"
-                hint = f"give the host that replaces it the name {directory.host}; {_the_rest(chosen, directory.host)}"
+                hint = (
+                    f"give the host that replaces it the name {directory.host}; {_build_hint(chosen, directory.host)}"
+                )
                 raise BackupError(message, hint)
         return chosen
 
-    def _targets(self, backup: Backup) -> list[DataTarget]:
-        """Return the places of the selected directories. Raises BackupError and HostUnreachable."""
-        saved = self._saved(backup)
+    def _resolve_targets(self, backup: Backup) -> list[DataTarget]:
+        """Return a target for each selected directory, with nested ones merged. Raises BackupError, HostUnreachable."""
+        saved = self._select_saved(backup)
         states = {}
         for directory in saved:
             self._require_finished(backup, directory)
@@ -237,7 +242,7 @@ class DataPart(RestorablePart):
                 states[directory] = directory.examine(self.hosts)
             except HostUnreachable as error:
                 hint = (
-                    f"bring {directory.host} back, or give its name to a new host; {_the_rest(saved, directory.host)}"
+                    f"bring {directory.host} back, or give its name to a new host; {_build_hint(saved, directory.host)}"
                 )
                 raise HostUnreachable(f"{directory} cannot be restored: {error.message}", hint) from error
         targets: list[DataTarget] = []
@@ -259,9 +264,9 @@ class DataPart(RestorablePart):
             message = f"backup {backup.id} has {directory} from the middle of a restore"
             raise BackupError(message, "name an earlier backup with --backup")
 
-    def _limits(self, backup: Backup) -> list[str]:
+    def _list_gaps(self, backup: Backup) -> list[str]:
         """Return notes on what the backup missed of the selected data."""
-        summary, saved = backup.manifest.parts.get(self.name, {}), self._saved(backup)
+        summary, saved = backup.manifest.parts.get(self.name, {}), self._select_saved(backup)
         warnings = summary.get("warnings", {})
         items = [directory.item for directory in saved if directory.item in warnings]
         notes: list[str] = [Note.warning(f"{item} changed while it was saved: {warnings[item]}") for item in items]
@@ -270,8 +275,9 @@ class DataPart(RestorablePart):
             notes += [Note.warning(f"the backup has only some of the directories of {app}") for app in sorted(lacking)]
         return notes
 
-    def _difference(self, backup: Backup, target: DataTarget) -> Difference | None:
-        directory, saved = target.directory, self._summary(backup, target)
+    def _compare_directory(self, backup: Backup, target: DataTarget) -> Difference | None:
+        """Compare a directory on its host with the backup. Return the plan's row, or None if they are equal."""
+        directory, saved = target.directory, self._summarize_saved(backup, target)
 
         def difference(current: str, summary: str = "move aside and restore") -> Difference:
             diff = before_after({directory.path: (current, str(saved))})
@@ -293,7 +299,7 @@ class DataPart(RestorablePart):
             return difference(f"{current} (now)")
         return None if self._has_attributes(backup, target, current) else difference("other ACLs or attributes")
 
-    def _summary(self, backup: Backup, target: DataTarget) -> TreeSummary:
+    def _summarize_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
         digest = backup.entry(target.entry).sha256
         if digest not in self._summaries:
             self._summaries[digest] = TreeSummary.read(backup.chunks(target.entry), target.entry)
@@ -302,9 +308,10 @@ class DataPart(RestorablePart):
     def _has_attributes(self, backup: Backup, target: DataTarget, current: TreeSummary) -> bool:
         """Return whether the ACLs and extended attributes are as saved. Format 1 has not saved them."""
         are_saved = backup.entry(target.entry).facts.get("attributes")
-        return not are_saved or current.attributes == self._summary(backup, target).attributes
+        return not are_saved or current.attributes == self._summarize_saved(backup, target).attributes
 
-    def _unused(self, target: DataTarget) -> Precondition:
+    def _build_unused_precondition(self, target: DataTarget) -> Precondition:
+        """Return the precondition that no app or container can write to the directory."""
         directory, names = target.directory, sorted(target.apps)
 
         def evaluate() -> CheckOutcome:
@@ -320,17 +327,17 @@ class DataPart(RestorablePart):
 
         return Precondition(f"nothing writes to {directory}", evaluate)
 
-    def _is_replaceable(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
-        """Check that it holds no further file system, and that its disk has room."""
+    def _check_replaceable(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
+        """Check that no file system is mounted within the directory, and that its disk has room."""
         if mounts := target.directory.examine(self.hosts).inner_mounts:
             text = f"{mounts[0]} is mounted within it, and cannot be moved aside"
             return CheckOutcome(False, text, hint=INNER_MOUNT_HINT, final=True)
         if target.is_continued:
             return CheckOutcome(True, "the data is already unpacked")
-        return self._has_room(backup, plan, target)
+        return self._check_room(backup, plan, target)
 
-    def _has_room(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
-        """Check that its disk has room for all directories that are unpacked there."""
+    def _check_room(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
+        """Check that the target's disk has room for all directories that the plan unpacks there."""
         host = target.directory.host
         needed, free = 0, target.directory.examine(self.hosts).disk.available
         for other in plan.replaced:
@@ -342,8 +349,8 @@ class DataPart(RestorablePart):
         return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)
 
 
-def _the_rest(saved: Mapping[AppDirectory, set[str]], host: str) -> str:
-    """Return a hint on how to restore what does not need a host."""
+def _build_hint(saved: Mapping[AppDirectory, set[str]], host: str) -> str:
+    """Return a hint on how to restore everything except the data on `host`."""
     affected = {app for directory, apps in saved.items() if directory.host == host for app in apps}
     others = sorted({app for apps in saved.values() for app in apps} - affected)
     data = f"--data {','.join(others)}, then " if others else ""

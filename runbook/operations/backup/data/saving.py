@@ -1,4 +1,4 @@
-"""Find and save the data directories of apps. An app, a directory or a host that fails costs nothing else."""
+"""Find and save the data directories of apps. If an app, a directory or a host fails, the others are still saved."""
 
 from __future__ import annotations
 
@@ -42,17 +42,17 @@ class DataSurvey:
         self._unreachable: dict[str, str] = {}
         self._uncovered: list[str] = []
         self.lacks: dict[str, str] = {}
-        apps = self._apps()
-        self._running = _running(apps.values())
+        apps = self._fetch_apps()
+        self._running = _select_running_ids(apps.values())
         for name, app in apps.items():
             if app:
-                self._find(name, app)
+                self._record_directories(name, app)
             else:
                 self.lacks[f"app {name}"] = "Marathon has no such app"
 
     @property
     def directories(self) -> list[AppDirectory]:
-        """Those that exist, and have not failed."""
+        """The directories that exist, and whose examination or saving has not failed."""
         return sorted(directory for directory in self._owners if directory.item not in self.lacks)
 
     def __str__(self) -> str:
@@ -69,13 +69,13 @@ class DataSurvey:
         return text
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        """Add the archives, and return the summary of the part. Its `apps` are those whose data is whole."""
+        """Add the archives to `writer`, and return the part's summary. Its `apps` are those whose data is whole."""
         writer.uncovered += self._uncovered
         sizes = {}
         warnings = {}
         for directory in self.directories:
             try:
-                sizes[directory.item], messages = self._add(writer, directory)
+                sizes[directory.item], messages = self._save_directory(writer, directory)
             except StoreFull:
                 raise
             except ARCHIVE_ERRORS as error:
@@ -84,7 +84,7 @@ class DataSurvey:
             if messages:
                 warnings[directory.item] = first(messages, _NAMED)
         writer.uncovered += [f"{item}: {text}" for item, text in warnings.items()]
-        self._running |= _running(self._apps().values())
+        self._running |= _select_running_ids(self._fetch_apps().values())
         whole = set(self.directories) - self._marked
         damaged = {app for directory, apps in self._owners.items() if directory not in whole for app in apps}
         summary = {
@@ -104,8 +104,8 @@ class DataSurvey:
         }
         return summary | {key: value for key, value in optional.items() if value}
 
-    def _add(self, writer: BackupWriter, directory: AppDirectory) -> tuple[dict[str, int], list[str]]:
-        """Save a directory. Return its `sizes` for the summary, and the warnings of tar."""
+    def _save_directory(self, writer: BackupWriter, directory: AppDirectory) -> tuple[dict[str, int], list[str]]:
+        """Add a directory's archive to `writer`. Return its counts of files, bytes and logs, and tar's warnings."""
         amounts = {"files": 0, "bytes": 0, "logs": 0}
         warnings: list[str] = []
 
@@ -129,55 +129,61 @@ class DataSurvey:
         )
         return amounts, warnings
 
-    def _apps(self) -> dict[str, App | None]:
+    def _fetch_apps(self) -> dict[str, App | None]:
         with Marathon.of(self._hosts.site) as marathon:
             return {name: marathon.find(name) for name in self._names}
 
-    def _find(self, name: str, app: App) -> None:
+    def _record_directories(self, name: str, app: App) -> None:
+        """Record an app as owner of its data directories on the slaves, and record the data that cannot be saved."""
         site = self._hosts.site
         tied = host_names(site).get(tied_to(app))
         hosts = [tied] if tied else [host.name for host in site.having("mesos_slave")]
-        left = [f"{volume}: only paths are saved" for volume in data_volumes(app) if volume.storage is not Storage.PATH]
+        unsaved = [
+            f"{volume}: only paths are saved" for volume in data_volumes(app) if volume.storage is not Storage.PATH
+        ]
         for path in directories_of(app):
             if objection := objection_to(site, path):
-                left.append(f"{path}: {objection}")
+                unsaved.append(f"{path}: {objection}")
                 continue
             for directory in (AppDirectory(host, path) for host in hosts):
-                kind = self._kind(directory)
+                kind = self._examine_directory(directory)
                 if kind == "other":
-                    left.append(f"{directory}: not a directory")
+                    unsaved.append(f"{directory}: not a directory")
                 elif kind != "absent":
                     self._owners.setdefault(directory, set()).add(name)
         container = app.get("container")
         if container and container.get("type") != "MESOS":  # others run without Docker
-            left += self._account_for_containers(name, app)
+            unsaved += self._account_for_containers(name, app)
         if any(name in apps for apps in self._owners.values()):
-            self._uncovered += [f"data of {name}: {text}" for text in left]
+            self._uncovered += [f"data of {name}: {text}" for text in unsaved]
         else:
-            self.lacks[f"app {name}"] = "; ".join([f"{name} has no data directory that can be saved", *left])
+            self.lacks[f"app {name}"] = "; ".join([f"{name} has no data directory that can be saved", *unsaved])
 
     def _account_for_containers(self, name: str, app: App) -> list[str]:
         """Describe what the app's running containers mount beyond its definition. Add missing data to `lacks`."""
         names = host_names(self._hosts.site)
         running = {names.get(task.host) for task in MarathonApp.of(app).tasks if task.may_run and task.host}
-        left = []
+        unsaved = []
         for host in sorted(filter(None, running)):
             if host in self._unreachable:
                 continue  # its directories are in `lacks`
             try:
-                left += self._account_for_mounts(name, app, self._hosts.reading(host))
+                unsaved += self._account_for_mounts(name, app, self._hosts.reading(host))
             except ARCHIVE_ERRORS as error:
                 reason = f"could not determine what its containers mount: {error.message}"
                 self.lacks[f"data {host}:mounts of {name}"] = reason
                 self._incomplete.add(name)
-        return list(dict.fromkeys(left))
+        return list(dict.fromkeys(unsaved))
 
     def _account_for_mounts(self, name: str, app: App, host: HostFacts) -> list[str]:
-        """Do the same for one host. Raises FactUnknown, and the errors of a connection."""
+        """Describe the undeclared mounts of the app's containers on one host. Raises FactUnknown and connection errors.
+
+        A mount that hides files within a saved directory goes to `lacks` instead, and marks the app as incomplete.
+        """
         saved = [
             directory.path for directory, apps in self._owners.items() if directory.host == host.name and name in apps
         ]
-        left = []
+        unsaved = []
         for container in find_containers(host, name):
             mounts = list_mounts(container)
             held = [mount for mount in mounts if is_below(PurePosixPath(mount.source), saved)]
@@ -191,11 +197,14 @@ class DataSurvey:
                     self.lacks[f"data {host.name}:{mount.inside} in {name}"] = reason
                     self._incomplete.add(name)
                 else:
-                    left.append(f"{host.name}: {mount}: {hint}")
-        return left
+                    unsaved.append(f"{host.name}: {mount}: {hint}")
+        return unsaved
 
-    def _kind(self, directory: AppDirectory) -> str | None:
-        """Return what is at a path. None if data may be missed there; `lacks` then has the reason."""
+    def _examine_directory(self, directory: AppDirectory) -> str | None:
+        """Return `directory`, `other` or `absent`; or None, with the reason in `lacks`, if data may be missed there.
+
+        Also record inner mounts, a switch marker, and a host that is unreachable.
+        """
         if directory.host in self._unreachable:
             self.lacks[directory.item] = self._unreachable[directory.host]
             return None
@@ -228,5 +237,5 @@ def _may_have_files(host: HostFacts, mount: LiveMount) -> bool:
     return not mount.source or host.value(DirectoryEntries(mount.source)) != ()
 
 
-def _running(apps: Iterable[App | None]) -> set[str]:
+def _select_running_ids(apps: Iterable[App | None]) -> set[str]:
     return {app["id"] for app in apps if app and MarathonApp.of(app).may_run}

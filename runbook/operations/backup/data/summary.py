@@ -1,4 +1,4 @@
-"""What is compared of a data directory: its archive without the order, the times and the layout of holes."""
+"""Summarize a data directory's archive for comparison, ignoring the order of files, their times, and holes."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ class TreeSummary:
 
     @classmethod
     def read(cls, chunks: Iterable[bytes], name: str) -> TreeSummary:
-        """Read an archive. Raises what `archives.members` does."""
+        """Read an archive, and return the summary of its files. Raises like `archives.members`."""
         files = total = fingerprint = attributes = 0
         for path, member, content in members(chunks, name):
             if member.isdir() and str(path) == "lost+found":  # it comes with a file system; its files count
                 continue
             # From 8 GiB of data on, `member.size` of a sparse file leaves out the holes.
             length = int(member.pax_headers.get("GNU.sparse.size", member.size))
-            digest = _digest(member, content, length) if content else member.linkname
+            digest = _hash_content(member, content, length) if content else member.linkname
             fingerprint += hash(repr((path, member.type, member.mode, member.uid, member.gid, length, digest)))
-            attributes += sum(hash(repr((path, attribute))) for attribute in _attributes(member))
+            attributes += sum(hash(repr((path, attribute))) for attribute in _list_attributes(member))
             files += not member.isdir()
             total += length
         return cls(files, total, fingerprint, attributes)
@@ -51,16 +51,16 @@ class TreeSummary:
         return f"{plural(self.files, 'file')}, {size(self.size)}"
 
 
-def _attributes(member: tarfile.TarInfo) -> Iterator[tuple[str, str]]:
+def _list_attributes(member: tarfile.TarInfo) -> Iterator[tuple[str, str]]:
     for key, value in member.pax_headers.items():
         if any(fnmatchcase(key, f"SCHILY.xattr.{pattern}") for pattern in ATTRIBUTES):
             yield key, value
 
 
-def _digest(member: tarfile.TarInfo, content: Iterator[bytes], length: int) -> str:
+def _hash_content(member: tarfile.TarInfo, content: Iterator[bytes], length: int) -> str:
     """Hash the blocks that are not all zeros, with their numbers. So a hole costs no time, and equals written zeros."""
     digest = hashlib.sha256()
-    for number, pieces in groupby(_placed(member, content), key=lambda piece: piece[0] // _BLOCK):
+    for number, pieces in groupby(_split_at_blocks(member, content), key=lambda piece: piece[0] // _BLOCK):
         block = bytearray(_ZEROS[: length - number * _BLOCK])
         for offset, data in pieces:
             start = offset % _BLOCK
@@ -71,7 +71,7 @@ def _digest(member: tarfile.TarInfo, content: Iterator[bytes], length: int) -> s
     return digest.hexdigest()
 
 
-def _placed(member: tarfile.TarInfo, content: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
+def _split_at_blocks(member: tarfile.TarInfo, content: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
     """Yield the data of a file with its offsets, in pieces that each lie within one block."""
     reader = ChunkReader(content)
     for start, length in extents(member):

@@ -52,42 +52,42 @@ class DatabaseBeside(DatabasePart):
         self._into = SqlItem("database", into)
 
     def plan(self, backup: Backup) -> DatabasePlan:
-        """Raises BackupError if the name is in use."""
-        tables = self._tables(backup)
+        """Plan to load each selected table into the new database. Raises BackupError if its name is in use."""
+        tables = self._select_tables(backup)
         with SqlConsole(self._server) as console:
             self._require_unused(console, backup)
-            notes = tuple(self._notes(console, backup))
-        differences = tuple(self._difference(state, _loading(state)) for state in tables.values())
+            notes = tuple(self._list_notes(console, backup))
+        differences = tuple(self._build_difference(state, _describe_load(state)) for state in tables.values())
         return DatabasePlan(differences, notes=notes, created=tables)
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
         differences = []
         with SqlConsole(self._server) as console:
             present = list_items(console)
-            for state in self._tables(backup).values():
-                copy = present.get(self._place(state.item))
+            for state in self._select_tables(backup).values():
+                copy = present.get(self._name_copy(state.item))
                 if copy is None:
-                    differences.append(self._difference(state, "missing"))
+                    differences.append(self._build_difference(state, "missing"))
                     continue
                 assert state.total is not None
                 console.announce(f"compare {copy.item}")
-                if text := row_difference(state.total, self._saved(backup).measure(console, copy)):
-                    differences.append(self._difference(state, text))
+                if text := row_difference(state.total, self._load_saved(backup).measure(console, copy)):
+                    differences.append(self._build_difference(state, text))
         return differences
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         assert isinstance(plan, DatabasePlan)
-        return [Precondition(ROOM, lambda: self._has_room(self._saved(backup), plan))]
+        return [Precondition(ROOM, lambda: self._check_room(self._load_saved(backup), plan))]
 
     def restore_in_use(self, backup: Backup, plan: RestorePlan, clearance: Clearance) -> Mapping[str, str]:
-        """No table fails alone. Raises StepFailed if one does not load."""
+        """Create the new database with all planned tables, or none. Raises StepFailed if a table does not load."""
         assert isinstance(plan, DatabasePlan)
         staging = staged(self._into)
-        moves = (f"{staged(self._place(item)).sql} TO {self._place(item).sql}" for item in plan.loaded)
+        moves = (f"{staged(self._name_copy(item)).sql} TO {self._name_copy(item).sql}" for item in plan.loaded)
         with SqlConsole(self._server, changes=True, whole_requests=True) as console:
             try:
                 console.rows(staging.drop)  # what an interrupted run has left
-                self._load(console, backup, plan.loaded)
+                self._load_into_staging(console, backup, plan.loaded)
                 # CREATE fails if someone has taken the name meanwhile, and then nothing is renamed.
                 console.rows(f"CREATE DATABASE {self._into.sql};\nRENAME TABLE {', '.join(moves)};")
             except RunbookError:
@@ -97,39 +97,43 @@ class DatabaseBeside(DatabasePart):
             console.rows(staging.drop)
         return {}
 
-    def _load(self, console: SqlConsole, backup: Backup, tables: ItemStates) -> None:
-        saved = self._saved(backup)
+    def _load_into_staging(self, console: SqlConsole, backup: Backup, tables: ItemStates) -> None:
+        """Load `tables` from the backup into the staging database. Raises StepFailed at the first that fails."""
+        saved = self._load_saved(backup)
         with large_packets(console, saved, tables):
             console.close()  # only one script at a time changes a host
             with SqlConsole(self._server, changes=True) as loader:
                 for item, state in tables.items():
                     detached = replace(state, statement=_NEXT_VALUE.sub("", state.statement))
-                    if reason := load_table(loader, saved, detached, staged(self._place(item))):
+                    if reason := load_table(loader, saved, detached, staged(self._name_copy(item))):
                         message = f"{item} does not load as it was saved, so {self._into} is not created: {reason}"
                         raise StepFailed(message, "select the other tables with --tables, or use another backup")
 
-    def _tables(self, backup: Backup) -> ItemStates:
+    def _select_tables(self, backup: Backup) -> ItemStates:
         tables = {
-            item: state for item, state in selected(self._saved(backup), self.selection).items() if state.has_rows
+            item: state for item, state in selected(self._load_saved(backup), self.selection).items() if state.has_rows
         }
         if not tables:
             raise BackupError("nothing that is selected is a table that stores rows", "name such tables with --tables")
         return tables
 
     def _require_unused(self, console: SqlConsole, backup: Backup) -> None:
-        """Also refuse the name of a lost database: its clients would write to tables without keys and triggers."""
+        """Raise BackupError if the server, the backup or a foreign key already uses the new database's name.
+
+        Under the name of a lost database, its clients would write to tables without keys and triggers.
+        """
         name = self._into.database.lower()  # a server may ignore the case
         hint = "give --into a new name"
-        if existing := self._namesake(database for (database,) in console.rows("SHOW DATABASES;")):
+        if existing := self._describe_namesake(database for (database,) in console.rows("SHOW DATABASES;")):
             raise BackupError(f"{existing} exists, and --into overwrites nothing", hint)
-        if saved := self._namesake(item.database for item in self._saved(backup).items):
+        if saved := self._describe_namesake(item.database for item in self._load_saved(backup).items):
             raise BackupError(f"{saved} is in the backup", f"{hint}; to get it back, restore without --into")
         for parent, keys in referring_keys(console).items():
             if parent.database.lower() == name:
                 raise BackupError(f"a foreign key of {keys[0].child.path} refers to {parent.path}", hint)
 
-    def _namesake(self, databases: Iterable[str]) -> str | None:
-        """Describe the database that has the name of `into`, in its own spelling."""
+    def _describe_namesake(self, databases: Iterable[str]) -> str | None:
+        """Describe the one of `databases` that is named like `into`, ignoring case; None if there is none."""
         name = self._into.database
         alike = sorted(database for database in databases if database.lower() == name.lower())
         if name in alike:
@@ -138,8 +142,9 @@ class DatabaseBeside(DatabasePart):
             return f"{SqlItem('database', alike[0])}, which differs from {name} only in case,"
         return None
 
-    def _notes(self, console: SqlConsole, backup: Backup) -> Iterator[str]:
-        saved, tables = self._saved(backup), self._tables(backup)
+    def _list_notes(self, console: SqlConsole, backup: Backup) -> Iterator[str]:
+        """Yield the plan's notes: what the copy lacks, how to copy rows back, and the position in the binary log."""
+        saved, tables = self._load_saved(backup), self._select_tables(backup)
         yield f"{self._into.path} gets rows and indexes, and no foreign keys, triggers, views, routines or events"
         chosen = selected(saved, self.selection)
         if others := [str(item) for item in chosen if item.kind in ("table", "view") and item not in tables]:
@@ -150,9 +155,11 @@ class DatabaseBeside(DatabasePart):
         for item, state in tables.items():
             if len(_COLUMN.findall(state.statement)) > len(state.columns):
                 columns = ", ".join(identifier(name) for name, _ in state.columns)
-                statement = f"INSERT INTO {item.sql} ({columns}) SELECT {columns} FROM {self._place(item).sql} WHERE …"
+                statement = (
+                    f"INSERT INTO {item.sql} ({columns}) SELECT {columns} FROM {self._name_copy(item).sql} WHERE …"
+                )
                 yield f"{item.path} has generated columns; to copy rows back: {statement}"
-        if children := _referring_tables(console, tables):
+        if children := _find_referring_tables(console, tables):
             yield (
                 Note.warning(
                     f"a cascade may have changed these referring tables, which are not selected: "
@@ -168,14 +175,14 @@ class DatabaseBeside(DatabasePart):
                     f"later changes cannot be replayed: the server no longer has the binary log from {position}"
                 )
 
-    def _place(self, table: SqlItem) -> SqlItem:
+    def _name_copy(self, table: SqlItem) -> SqlItem:
         return table._replace(database=self._into.database)
 
-    def _difference(self, state: ItemState, summary: str) -> Difference:
-        return Difference("mysql", str(self._place(state.item)), summary, overwrites=False)
+    def _build_difference(self, state: ItemState, summary: str) -> Difference:
+        return Difference("mysql", str(self._name_copy(state.item)), summary, overwrites=False)
 
 
-def _referring_tables(console: SqlConsole, tables: ItemStates) -> list[str]:
+def _find_referring_tables(console: SqlConsole, tables: ItemStates) -> list[str]:
     """Return the other live tables whose foreign keys lead to one of `tables`, directly or not."""
     keys, reached, waiting = referring_keys(console), set(tables), list(tables)
     while waiting:
@@ -185,6 +192,6 @@ def _referring_tables(console: SqlConsole, tables: ItemStates) -> list[str]:
     return sorted(table.path for table in reached - set(tables))
 
 
-def _loading(state: ItemState) -> str:
+def _describe_load(state: ItemState) -> str:
     assert state.total is not None
     return f"load {plural(state.total.rows, 'row')} of {state.item.path}"

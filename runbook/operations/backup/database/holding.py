@@ -1,4 +1,4 @@
-"""The tables of a restore while one session holds them: the last comparison, and the copy for undoing.
+"""Compare the tables of a restore a last time, and copy them for undoing, while one session has locked them.
 
 Only that session can read their rows, and it can read no other table. A second one reads the catalog.
 """
@@ -51,13 +51,14 @@ class HeldTables:
                 if not now[item].problem:
                     return [item]
         equal = sorted((plan.held & plan.selected) - plan.touched)
-        return [item for item in equal if self._sum(item) != saved.server_sum(plan.current[item])]
+        return [item for item in equal if self._checksum_rows(item) != saved.server_sum(plan.current[item])]
 
     def is_copied(self, copy: ItemStates, scope: Collection[SqlItem]) -> bool:
-        """Return whether the items of a copy for undoing are those of `scope`, as they are now."""
-        return all(self._is_copied(item, copy.get(item)) for item in scope if item.kind != "database")
+        """Return whether `copy`, the copy for undoing, has every item of `scope` in its current state."""
+        return all(self._is_item_copied(item, copy.get(item)) for item in scope if item.kind != "database")
 
-    def _is_copied(self, item: SqlItem, copied: ItemState | None) -> bool:
+    def _is_item_copied(self, item: SqlItem, copied: ItemState | None) -> bool:
+        """Return whether `copied` equals the item's current state, or the item cannot be copied at all."""
         state = self.plan.current.get(item)
         if state is None:
             return copied is None
@@ -65,9 +66,9 @@ class HeldTables:
             return True  # no copy can have it
         if copied is None or (copied.described, copied.printed) != (state.described, state.printed):
             return False
-        return item not in self.plan.held or copied.total == self._sum(item)
+        return item not in self.plan.held or copied.total == self._checksum_rows(item)
 
-    def _sum(self, table: SqlItem) -> RowSum:
+    def _checksum_rows(self, table: SqlItem) -> RowSum:
         if table not in self._sums:
             self.holder.announce(f"compare {table} under its lock")
             self._sums[table] = row_sum(self.holder, table, self.plan.current[table].columns)
@@ -93,11 +94,11 @@ class HeldSaver(DatabaseSaver):
             if state.has_rows and not state.problem:
                 self._save_table(state, sizes.get(item, 0))
         self._console = held.side
-        return self._finish(states, True)
+        return self._finish_backup(states, True)
 
 
 class _OnceReader(ItemReader):
-    """Leaves out the items that the plan has read: a second session would wait for their locks."""
+    """A reader that skips the items that the plan has read: a second session would wait for their locks."""
 
     def read(self, console: SqlConsole, state: ItemState, measure: Measure | None = None) -> None:
         if not state.statement:

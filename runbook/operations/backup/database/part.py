@@ -84,7 +84,7 @@ class DatabasePart(RestorablePart):
         return summary
 
     def _name_unsaved_mounts(self, server: ContainedServer) -> list[str]:
-        """Describe what the server's container mounts, such as settings, and no part saves."""
+        """Describe the mounts of the server's container that no part saves, such as its settings."""
         if app_id(self.site.mysql.app) in self.selection.data:
             return []  # the part `data` accounts for them
         host = server.session.name
@@ -118,8 +118,8 @@ class DatabasePart(RestorablePart):
         return summary
 
     def prove(self, backup: Backup) -> CheckOutcome:
-        saved, everything = self._saved(backup), BackupSelection()
-        with scratch_server(self.hosts, _room(saved, saved.items, is_logged=True)) as server:
+        saved, everything = self._load_saved(backup), BackupSelection()
+        with scratch_server(self.hosts, _estimate_space(saved, saved.items, is_logged=True)) as server:
 
             def find() -> ContainedServer:
                 return server
@@ -131,7 +131,7 @@ class DatabasePart(RestorablePart):
                 with restore.holding() as held:
                     failures = restore.finish(held)
             with SqlConsole(find) as console:
-                fresh = {*plan.created, *_accounts(plan)}
+                fresh = {*plan.created, *_list_account_items(plan)}
                 comparison = DatabaseComparison(console, ItemReader(), saved, everything, fresh)
                 left = comparison.plan()
         faults = {item.subject: item.summary for item in left.differences}
@@ -148,24 +148,25 @@ class DatabasePart(RestorablePart):
         return CheckOutcome(True, "; ".join([loaded, *limits]))
 
     def needs(self, backup: Backup) -> list[str]:
-        saved = self._saved(backup)
+        saved = self._load_saved(backup)
         tables = (saved.entry(item) for item, state in selected(saved, self.selection).items() if state.has_rows)
         return sorted({CATALOG if saved.is_exact else DUMP, ACCOUNTS, *tables})
 
     def plan(self, backup: Backup) -> DatabasePlan:
-        return self._compared(backup, ())
+        return self._compare_with_server(backup, ())
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
-        """Directly after a restore, rows that clients have written since are named, and are no difference."""
+        """Return the differences from the backup. Rows written since this run's restore only cause a note, once."""
         released, self._released = self._released, set()
-        plan = self._compared(backup, released)
+        plan = self._compare_with_server(backup, released)
         if plan.written:
             tables = first([item.path for item in plan.written], 10)
             emit_note(f"clients have written to these tables since the restore: {tables}")
         return plan.differences
 
-    def _compared(self, backup: Backup, released: Collection[SqlItem]) -> DatabasePlan:
-        saved, fresh = self._saved(backup), self._fresh.get(backup.id, ())
+    def _compare_with_server(self, backup: Backup, released: Collection[SqlItem]) -> DatabasePlan:
+        """Compare the server with the backup, and return the plan. Raises CheckFailed if a client blocks that."""
+        saved, fresh = self._load_saved(backup), self._fresh.get(backup.id, ())
         with SqlConsole(self._server) as console:
             try:
                 return DatabaseComparison(console, self._reader, saved, self.selection, fresh, released).plan()
@@ -173,19 +174,23 @@ class DatabasePart(RestorablePart):
                 if error.number not in LOCKED:
                     raise
                 tables = [item for item, state in selected(saved, self.selection).items() if state.has_rows]
-                raise self._blocked(console, tables) from error
+                raise self._build_lock_error(console, tables) from error
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         assert isinstance(plan, DatabasePlan)
         conditions = []
         if plan.loaded:
-            conditions.append(Precondition(ROOM, lambda: self._has_room(self._saved(backup), plan)))
+            conditions.append(Precondition(ROOM, lambda: self._check_room(self._load_saved(backup), plan)))
         if plan.held:
-            conditions.append(Precondition(_UNHELD, lambda: self._is_unheld(plan)))
+            conditions.append(Precondition(_UNHELD, lambda: self._check_lockable(plan)))
         return conditions
 
-    def _is_unheld(self, plan: DatabasePlan) -> CheckOutcome:
-        """Also name the clients that may write. The gate cannot: its text must not change with each connection."""
+    def _check_lockable(self, plan: DatabasePlan) -> CheckOutcome:
+        """Check that the plan's tables can be locked; in apply mode, by trying. Warn once of each client that may
+        write.
+
+        The gate cannot name the clients: its text must not change with each connection.
+        """
         with SqlConsole(self._server) as console:
             databases = {"", *(item.database for item in plan.held)}
             clients = [client for client in connections(console) if client.database in databases or client.changed_rows]
@@ -204,15 +209,16 @@ class DatabasePart(RestorablePart):
                     return look_for_locks(console, plan.held, self._names)
                 raise
 
-    def _blocked(self, console: SqlConsole, tables: Collection[SqlItem]) -> CheckFailed:
+    def _build_lock_error(self, console: SqlConsole, tables: Collection[SqlItem]) -> CheckFailed:
         return unmet(_UNHELD, blocked(console, tables, self._names))
 
-    def _has_room(self, saved: SavedDatabase, plan: DatabasePlan) -> CheckOutcome:
+    def _check_room(self, saved: SavedDatabase, plan: DatabasePlan) -> CheckOutcome:
+        """Check that MySQL's disk has room for the tables to load. Leftover staging tables count as free space."""
         with SqlConsole(self._server) as console:
             [[directory, is_logged]] = console.rows("SELECT @@datadir, @@log_bin + 0;")
             left = sum(taken for item, taken in table_sizes(console).items() if item.database.startswith(STAGING))
             free = console.server.free_bytes(directory) + left
-        needed = _room(saved, plan.created, is_logged=is_logged == "1")
+        needed = _estimate_space(saved, plan.created, is_logged=is_logged == "1")
         server = console.server
         text = f"{server.session.name}: about {size(needed)} needed, {size(free)} free in {server.directory}"
         hint = "make room there, or restore a few tables at a time with --tables"
@@ -223,7 +229,7 @@ class DatabasePart(RestorablePart):
             return sorted(map(str, RestoreLeftovers.read(console).items))
 
     def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
-        """Without a clearance nothing is saved, and a plan that clients have outdated is refused."""
+        """Restore without saving a copy for undoing. Raises StepFailed if clients have changed MySQL since the plan."""
 
         def refuse() -> RestorePlan:
             raise StepFailed("clients have changed MySQL since the plan; no table was replaced", "plan again")
@@ -231,13 +237,13 @@ class DatabasePart(RestorablePart):
         return self.restore_in_use(backup, plan, Clearance(refuse, lambda plan: None))
 
     def restore_in_use(self, backup: Backup, plan: RestorePlan, clearance: Clearance) -> Mapping[str, str]:
-        with DatabaseRestore(self._server, self._saved(backup), clearance.report) as restore:
+        with DatabaseRestore(self._server, self._load_saved(backup), clearance.report) as restore:
             for _ in range(2 * ROUNDS):
                 assert isinstance(plan, DatabasePlan)
                 restore.stage(plan)
                 failures = self._switch_if_current(backup, restore, clearance)
                 if failures is not None:
-                    return self._concluded(backup, plan, restore.placed, failures)
+                    return self._record_outcome(backup, plan, restore.placed, failures)
                 plan = clearance.renew()
         with SqlConsole(self._server) as console:
             clients = self._names.of(connections(console)) or "none is connected at this moment"
@@ -247,7 +253,10 @@ class DatabasePart(RestorablePart):
     def _switch_if_current(
         self, backup: Backup, restore: DatabaseRestore, clearance: Clearance
     ) -> dict[SqlItem, str] | None:
-        """Return the failures; None if clients have outdated the plan, and nothing is changed."""
+        """Lock the tables, update the copy for undoing, and put the staged items in place. Return the failures by item.
+
+        Return None, with nothing replaced, if clients have changed the tables since the plan.
+        """
         with ExitStack() as stack:
             try:
                 held = stack.enter_context(restore.holding())
@@ -257,19 +266,20 @@ class DatabasePart(RestorablePart):
                 if error.number not in LOCKED:
                     raise
                 with SqlConsole(self._server) as console:
-                    raise self._blocked(console, restore.plan.held) from error
+                    raise self._build_lock_error(console, restore.plan.held) from error
             if held.plan.switches:
-                if changed := held.outdated(self._saved(backup), self._reader):
+                if changed := held.outdated(self._load_saved(backup), self._reader):
                     emit_note(
                         Note.detail(f"clients have changed {first(list(map(str, changed)), 10)} since the comparison")
                     )
                     return None
                 self._copy_if_changed(held, clearance)
                 if waiting := [client for client in connections(held.side) if client.waits_for_table]:
-                    _warn(f"clients that wait for the switch, and may get an error: {self._names.of(waiting)}")
+                    _emit_warning(f"clients that wait for the switch, and may get an error: {self._names.of(waiting)}")
             return restore.finish(held)
 
     def _copy_if_changed(self, held: HeldTables, clearance: Clearance) -> None:
+        """Save a new copy for undoing through the locking session, unless the last copy is still current."""
         if held.is_copied(self._copy, self._copy_scope | held.plan.touched):
             return
         self._held = held
@@ -278,19 +288,20 @@ class DatabasePart(RestorablePart):
         finally:
             self._held = None
 
-    def _concluded(
+    def _record_outcome(
         self, backup: Backup, plan: DatabasePlan, placed: set[SqlItem], failures: dict[SqlItem, str]
     ) -> dict[str, str]:
-        self._fresh[backup.id] = {*plan.created, *_accounts(plan)} - failures.keys()
+        """Store the restored items for the next comparison, warn of orphaned rows, and return the failures by name."""
+        self._fresh[backup.id] = {*plan.created, *_list_account_items(plan)} - failures.keys()
         for item in self._fresh[backup.id]:
             self._reader.fatal.pop(item, None)
         self._released = placed | (plan.selected - plan.touched)
         self._copy_scope = set()
-        self._count_orphans(plan.touched - (failures.keys() - placed))
+        self._warn_of_orphans(plan.touched - (failures.keys() - placed))
         return {str(item): reason for item, reason in failures.items()}
 
-    def _count_orphans(self, changed: Collection[SqlItem]) -> None:
-        """Name each table with rows that refer to nothing, along the foreign keys from and to the `changed` tables."""
+    def _warn_of_orphans(self, changed: Collection[SqlItem]) -> None:
+        """Warn of each table with rows without a parent, along the foreign keys from and to the `changed` tables."""
         with SqlConsole(self._server) as console:
             present = list_items(console)
             for parent, keys in sorted(referring_keys(console).items()):
@@ -298,31 +309,31 @@ class DatabasePart(RestorablePart):
                     if parent not in changed and key.child not in changed:
                         continue
                     if parent not in present:
-                        _warn(f"{key.child.path} refers to {parent.path}, which does not exist")
+                        _emit_warning(f"{key.child.path} refers to {parent.path}, which does not exist")
                     elif key.child in self._reader.fatal or parent in self._reader.fatal:
-                        _warn(
+                        _emit_warning(
                             f"rows of {key.child.path} without a parent are not counted: reading them ends the server"
                         )
-                    elif text := _orphans(console, parent, key):
-                        _warn(text)
+                    elif text := _describe_orphans(console, parent, key):
+                        _emit_warning(text)
 
     def _server(self) -> ContainedServer:
         return ContainedServer.of(self.hosts)
 
-    def _saved(self, backup: Backup) -> SavedDatabase:
+    def _load_saved(self, backup: Backup) -> SavedDatabase:
         if backup.id not in self._backups:
             self._backups[backup.id] = SavedDatabase.of(backup)
         return self._backups[backup.id]
 
 
-def _room(saved: SavedDatabase, states: ItemStates, *, is_logged: bool) -> int:
-    """Return the disk space for a load of these items. A binary log holds the rows once more."""
+def _estimate_space(saved: SavedDatabase, states: ItemStates, *, is_logged: bool) -> int:
+    """Return the bytes of disk space needed to load these items. A binary log holds the rows once more."""
     tables = sum(saved.room(item) for item, state in states.items() if state.has_rows)
     return int(tables * (_MARGIN + is_logged))
 
 
-def _orphans(console: SqlConsole, parent: SqlItem, key: ReferringKey) -> str:
-    """Describe the rows that a foreign key finds no parent for; empty if there are none."""
+def _describe_orphans(console: SqlConsole, parent: SqlItem, key: ReferringKey) -> str:
+    """Count and describe the rows that have no parent for a foreign key; empty if there are none."""
     console.announce(f"look for orphans in {key.child}")
     try:
         count = orphan_count(console, parent, key)
@@ -336,9 +347,9 @@ def _orphans(console: SqlConsole, parent: SqlItem, key: ReferringKey) -> str:
     )
 
 
-def _accounts(plan: DatabasePlan) -> list[SqlItem]:
+def _list_account_items(plan: DatabasePlan) -> list[SqlItem]:
     return [SqlItem("account", "", name) for name in (*plan.accounts, *plan.grants)]
 
 
-def _warn(text: str) -> None:
+def _emit_warning(text: str) -> None:
     emit_note(Note.warning(text))

@@ -70,11 +70,11 @@ class DatabasePlan(RestorePlan):
 
     @property
     def switches(self) -> bool:
-        """Whether it changes a table or a trigger, for which clients must be kept out."""
-        return _switches(self.touched)
+        """Whether the plan changes a table or a trigger, for which clients must be locked out."""
+        return _needs_table_switch(self.touched)
 
     def unreadable_by(self, reason: str) -> list[SqlItem]:
-        """Return the tables that it replaces or drops, and whose reading fails for this reason."""
+        """Return the tables that the plan replaces or drops, and whose reading failed with `reason`."""
         present = sorted(self.touched & self.current.keys())
         return [item for item in present if item.kind == "table" and self.current[item].problem == reason]
 
@@ -89,12 +89,12 @@ class DatabasePlan(RestorePlan):
         )
 
 
-def _switches(touched: Collection[SqlItem]) -> bool:
+def _needs_table_switch(touched: Collection[SqlItem]) -> bool:
     return any(item.kind in ("table", "trigger") for item in touched)
 
 
 def selected(saved: SavedDatabase, selection: BackupSelection) -> ItemStates:
-    """Return the saved items that are selected. Raises BackupError for a name that the backup has not."""
+    """Return the saved items that are selected. Raises BackupError for a name that is not in the backup."""
     known = [*saved.items, *(saved.catalog.scope or ())]
     for kinds, names in ((("database",), selection.databases), (("table", "view"), selection.tables)):
         paths = sorted({item.path for item in known if item.kind in kinds and str(item) not in saved.catalog.spared})
@@ -163,30 +163,34 @@ class DatabaseComparison:
         self._existing, self._unread = read_accounts(console) if self._accounts else ({}, {})
 
     def plan(self) -> DatabasePlan:
-        """Return what a restore would do."""
+        """Return the plan that makes the selected items and the accounts equal to the backup. Changes nothing."""
         current = self._current
-        changes = self._differing_items()
-        triggers = self._affected_triggers(changes)
-        changes |= {item: "its table is unreadable" for item in triggers - changes.keys() if self._is_lost(item)}
+        changes = self._find_differing_items()
+        triggers = self._find_affected_triggers(changes)
+        changes |= {item: "its table is unreadable" for item in triggers - changes.keys() if self._is_unsavable(item)}
         touched = {*changes, *triggers}
-        created = self._to_create(touched)
+        created = self._select_items_to_create(touched)
         differences = [
-            self._difference(item, text, drops=item not in created) for item, text in sorted(changes.items())
+            self._build_difference(item, text, drops=item not in created) for item, text in sorted(changes.items())
         ]
 
         accounts = {name: lines for name, lines in self._accounts.items() if self._is_incomplete(name)}
-        grants = self._lacking_grants(accounts)
-        differences += self._account_differences(accounts, grants)
+        grants = self._find_missing_grants(accounts)
+        differences += self._list_account_differences(accounts, grants)
 
-        unfinished = frozenset(item for item in self._leftovers.items if not self._is_continued(item))
+        unfinished = frozenset(item for item in self._leftovers.items if not self._is_covered(item))
         if not differences and self._has_needless_leftovers(unfinished):
             differences.append(Difference("mysql", LEFTOVERS, "present", overwrites=False, drops=True))
 
-        held = self._to_hold(touched, created)
+        held = self._select_tables_to_lock(touched, created)
         return DatabasePlan(
             tuple(differences),
-            (*self._requests(sorted(touched & current.keys()), created), *_grant_requests(grants)),
-            (*self._unselected_relatives(created), *_locked_too(held - touched), *self._notes(accounts, unfinished)),
+            (*self._build_gate_requests(sorted(touched & current.keys()), created), *_build_grant_requests(grants)),
+            (
+                *self._warn_of_unselected_relatives(created),
+                *_describe_extra_locks(held - touched),
+                *self._list_notes(accounts, unfinished),
+            ),
             created=created,
             dropped=tuple(sorted(touched - created.keys())),
             current=current,
@@ -198,14 +202,14 @@ class DatabaseComparison:
             keys=self._keys,
             listed=self._listed,
             selected=frozenset(self._chosen),
-            whole_databases=frozenset(item.database for item in self._wanted if self._is_whole(item)),
+            whole_databases=frozenset(item.database for item in self._wanted if self._is_whole_database(item)),
             held=held,
             written=tuple(self._written),
         )
 
-    def _differing_items(self) -> dict[SqlItem, str]:
+    def _find_differing_items(self) -> dict[SqlItem, str]:
         """Return the selected items that differ from the backup, and their missing databases, each with a summary."""
-        changes = {item: text for item, state in self._wanted.items() if (text := self._change(state))}
+        changes = {item: text for item, state in self._wanted.items() if (text := self._describe_change(state))}
         databases = {SqlItem("database", item.database) for item in changes}
         for database in databases - self._current.keys():
             changes[database] = "missing"
@@ -214,7 +218,7 @@ class DatabaseComparison:
                 changes[item] = "not in the backup"
         return changes
 
-    def _to_create(self, touched: Collection[SqlItem]) -> ItemStates:
+    def _select_items_to_create(self, touched: Collection[SqlItem]) -> ItemStates:
         """Return the touched items that come from the backup. The others are only dropped."""
         return {
             item: state
@@ -222,7 +226,9 @@ class DatabaseComparison:
             if item in touched and (item in self._wanted or item.kind == "database")
         }
 
-    def _account_differences(self, incomplete: Accounts, grants: Mapping[str, list[Privilege]]) -> Iterator[Difference]:
+    def _list_account_differences(
+        self, incomplete: Accounts, grants: Mapping[str, list[Privilege]]
+    ) -> Iterator[Difference]:
         for name in incomplete:
             text = "half restored" if name in self._existing else "missing"
             yield Difference("mysql", f"account {name}", text, overwrites=False)
@@ -231,24 +237,24 @@ class DatabaseComparison:
             yield Difference("mysql", f"account {name}", text, overwrites=False)
 
     def _has_needless_leftovers(self, unfinished: frozenset[SqlItem]) -> bool:
-        """Return whether an earlier restore has left more than the marks of the items that stay `unfinished`."""
+        """Return whether an earlier restore left staging tables, or markers other than those of `unfinished` items."""
         left = self._leftovers
         if left.staging or left.items != unfinished:
             return True
         return left.is_marked and not unfinished
 
-    def _is_whole(self, item: SqlItem) -> bool:
+    def _is_whole_database(self, item: SqlItem) -> bool:
         return item.kind == "database" and self._saved.catalog.scope is None
 
-    def _to_hold(self, touched: Collection[SqlItem], created: ItemStates) -> frozenset[SqlItem]:
-        """Return the readable tables that are selected, or tied to one that changes by a trigger or a foreign key.
+    def _select_tables_to_lock(self, touched: Collection[SqlItem], created: ItemStates) -> frozenset[SqlItem]:
+        """Return the readable tables that are selected, or tied to a changing one by a trigger or a foreign key.
 
         Equal tables count too: a transaction that writes to one of them and to a replaced one would survive in part.
         """
-        if not _switches(touched):
+        if not _needs_table_switch(touched):
             return frozenset()
         states = [state for state in (*created.values(), *self._current.values()) if state.item in touched]
-        changing = {state.owner for state in states} | _saved_parents(created)
+        changing = {state.owner for state in states} | _list_saved_parents(created)
         related = with_ancestors(self._keys, changing) | children(self._keys, touched)
         related |= self._chosen
         tables = [state for item, state in self._current.items() if state.has_rows and item in related]
@@ -257,8 +263,8 @@ class DatabaseComparison:
                 self._reader.read(self._console, state)
         return frozenset(state.item for state in tables if not state.problem)
 
-    def _lacking_grants(self, incomplete: Accounts) -> dict[str, list[Privilege]]:
-        """Return what the existing accounts lack. A routine that is missing gets its grants when it is created."""
+    def _find_missing_grants(self, incomplete: Accounts) -> dict[str, list[Privilege]]:
+        """Return the saved privileges that each existing account lacks. A missing routine gets its own when created."""
         grantable = {
             item: state
             for item, state in self._saved.items.items()
@@ -275,7 +281,7 @@ class DatabaseComparison:
         return grants
 
     def limits(self) -> list[str]:
-        """Describe what the backup does not carry, and what was not compared."""
+        """Describe what the backup does not contain, and what was not compared."""
         catalog = self._saved.catalog
         limits = [f"not in the backup: {text}" for text in catalog.uncovered]
         if self._version != catalog.version and self._wanted:
@@ -291,7 +297,11 @@ class DatabaseComparison:
             )
         return limits + self._saved.limits(list(self._wanted.values()))
 
-    def _change(self, state: ItemState) -> str:
+    def _describe_change(self, state: ItemState) -> str:
+        """Describe how the server's item differs from the saved `state`; empty if it does not.
+
+        Record, instead of reporting, a fresh item that is worded differently, and a released table with new rows.
+        """
         current = self._current.get(state.item)
         if current is None:
             return "missing"
@@ -313,8 +323,8 @@ class DatabaseComparison:
             return ""
         return difference
 
-    def _affected_triggers(self, changes: Mapping[SqlItem, str]) -> set[SqlItem]:
-        """Return the triggers that go with their table, or must be created again to fire in the saved order."""
+    def _find_affected_triggers(self, changes: Mapping[SqlItem, str]) -> set[SqlItem]:
+        """Return the triggers whose table changes, or that must be created again to fire in the saved order."""
         triggers = [state for state in (*self._wanted.values(), *self._current.values()) if state.table]
         moments = {(state.owner, state.moment) for state in self._wanted.values() if state.item in changes}
         return {
@@ -323,12 +333,12 @@ class DatabaseComparison:
             if state.owner in changes or (state.item in self._wanted and (state.owner, state.moment) in moments)
         }
 
-    def _difference(self, item: SqlItem, text: str, *, drops: bool) -> Difference:
+    def _build_difference(self, item: SqlItem, text: str, *, drops: bool) -> Difference:
         exists = item in self._current
-        return Difference("mysql", str(item), text, overwrites=exists, unreadable=self._is_lost(item), drops=drops)
+        return Difference("mysql", str(item), text, overwrites=exists, unreadable=self._is_unsavable(item), drops=drops)
 
-    def _is_lost(self, item: SqlItem) -> bool:
-        """Return whether no backup will have the present item. A trigger is saved only with its table."""
+    def _is_unsavable(self, item: SqlItem) -> bool:
+        """Return whether no copy of the current item can be saved. A trigger is saved only with its table."""
         current = self._current.get(item)
         if current is None or item in self._unedited_views:
             return False
@@ -338,16 +348,17 @@ class DatabaseComparison:
         exists = account in self._existing or account in self._unread
         return not exists or SqlItem("account", "", account) in self._leftovers.items
 
-    def _has_more(self, account: str) -> bool:
+    def _has_unsaved_settings(self, account: str) -> bool:
         saved, present = self._accounts[account], self._existing[account]
         return saved[0] != present[0] or bool(lacking_privileges(present, saved, self._current))
 
-    def _is_continued(self, item: SqlItem) -> bool:
+    def _is_covered(self, item: SqlItem) -> bool:
         if item.kind == "account":
             return item.name in self._accounts
         return item in self._owners or _is_chosen(self._saved, self._selection, ItemState(item))
 
-    def _requests(self, lost: list[SqlItem], created: ItemStates) -> Iterator[GateRequest]:
+    def _build_gate_requests(self, lost: list[SqlItem], created: ItemStates) -> Iterator[GateRequest]:
+        """Yield the gate request that lists the `lost` items, which are replaced or dropped, if there are any."""
         if not lost:
             return
         rows = []
@@ -370,13 +381,13 @@ class DatabaseComparison:
         frame = pd.DataFrame(rows, columns=["item", "will be", "table", "referred to by"])
         yield GateRequest(RESTORE_DATABASE, question, frame)
 
-    def _unselected_relatives(self, created: ItemStates) -> Iterator[str]:
-        """Name the tables that keep their rows, although a foreign key ties them to a table that goes back."""
+    def _warn_of_unselected_relatives(self, created: ItemStates) -> Iterator[str]:
+        """Yield warnings on the unselected tables that a foreign key ties to a restored table."""
         for item, state in created.items():
             if not state.has_rows:
                 continue
             referring = children(self._keys, [item])
-            referred = parents(self._keys, [item]) | _saved_parents({item: state})
+            referred = parents(self._keys, [item]) | _list_saved_parents({item: state})
             for words, tables in (("is referred to by", referring), ("refers to", referred)):
                 if paths := sorted(table.path for table in tables - self._chosen - self._wanted.keys()):
                     yield (
@@ -386,7 +397,8 @@ class DatabaseComparison:
                         )
                     )
 
-    def _notes(self, accounts: Accounts, unfinished: Collection[SqlItem]) -> Iterator[str]:
+    def _list_notes(self, accounts: Accounts, unfinished: Collection[SqlItem]) -> Iterator[str]:
+        """Yield the plan's notes on the databases, items and accounts that stay as they are, and then `limits`."""
         saved = self._saved
         if self._selection.databases or self._selection.tables:
             yield Note.detail("accounts and unselected tables are left as they are")
@@ -395,7 +407,7 @@ class DatabaseComparison:
         if saved.catalog.spared:
             yield Note.warning(f"left as they are, because they could not be saved: {first(saved.catalog.spared, 10)}")
         present = (name for name in self._accounts if name in self._existing and name not in accounts)
-        if other := [name for name in present if self._has_more(name)]:
+        if other := [name for name in present if self._has_unsaved_settings(name)]:
             yield (
                 Note.warning(
                     f"these accounts keep further grants, another password or other options than in {ACCOUNTS}: "
@@ -415,6 +427,7 @@ class DatabaseComparison:
 
 
 def _is_printed_alike(saved: ItemState, current: ItemState) -> bool:
+    """Return whether two SHOW CREATE texts are equivalent. A sequence may have advanced since the backup."""
     if saved.printed == current.printed:
         return True
     if saved.engine == SEQUENCE:  # like a counter, it must not go back
@@ -424,11 +437,11 @@ def _is_printed_alike(saved: ItemState, current: ItemState) -> bool:
     return on_table(saved.statement, saved.table).strip() == on_table(current.statement, current.table).strip()
 
 
-def _saved_parents(tables: ItemStates) -> set[SqlItem]:
+def _list_saved_parents(tables: ItemStates) -> set[SqlItem]:
     return {clause.parent for state in tables.values() if state.has_rows for clause in key_clauses(state)}
 
 
-def _locked_too(tables: Collection[SqlItem]) -> Iterator[str]:
+def _describe_extra_locks(tables: Collection[SqlItem]) -> Iterator[str]:
     if paths := sorted(table.path for table in tables):
         yield (
             "these tables keep their rows, but their readers and writers wait too during the last comparison "
@@ -436,7 +449,7 @@ def _locked_too(tables: Collection[SqlItem]) -> Iterator[str]:
         )
 
 
-def _grant_requests(grants: Mapping[str, list[Privilege]]) -> Iterator[GateRequest]:
+def _build_grant_requests(grants: Mapping[str, list[Privilege]]) -> Iterator[GateRequest]:
     rows = [(f"account {name}", f"given {privilege}", "") for name in grants for privilege in grants[name]]
     if rows:
         question = (

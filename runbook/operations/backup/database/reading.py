@@ -1,4 +1,4 @@
-"""Read items of MySQL so that a damaged one fails alone."""
+"""Read the items of MySQL one by one, so that a damaged item does not stop the others."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ Measure = Callable[[SqlConsole, ItemState], RowSum]
 
 @dataclass
 class ItemReader:
-    """`fatal`: the tables whose reading has ended the server, with the reason. They are not read again."""
+    """Reads items. `fatal`: the tables whose reading crashed the server, with the reason. They are not read again."""
 
     fatal: dict[SqlItem, str] = field(default_factory=dict)
 
     def read(self, console: SqlConsole, state: ItemState, measure: Measure | None = None) -> None:
-        """Fill in the definition of an item, or its `problem`. With `measure`, for a comparison, also its `total`.
+        """Store an item's definition, or its `problem`, in `state`. With `measure`, for a comparison, also its `total`.
 
         A comparison raises SqlFailed for a table that another session has locked, which is not damage.
         """

@@ -1,4 +1,4 @@
-"""Carry out a plan for MySQL: load the tables aside, lock the present ones, switch them, and create all else."""
+"""Carry out a plan for MySQL: stage the saved tables, lock the current ones, switch them, and create other items."""
 
 from __future__ import annotations
 
@@ -60,15 +60,16 @@ class DatabaseRestore:
                     drop_staging(console)
 
     def stage(self, plan: DatabasePlan) -> None:
-        """Load the tables of a plan aside. A database with a table that fails is left out as a whole.
+        """Load a plan's tables into staging databases, and set `self.plan` to the part that can be restored.
 
-        One that has no table yet gets the others, because nothing is lost by that. It stays marked.
+        If a table fails, its whole database is left out. A database without tables still gets the others, because
+        nothing is lost by that; it stays marked as half restored.
         """
         with large_packets(self._console, self._saved, plan.loaded):
             self._console.close()  # only one script at a time changes a host
             self._failures = self._staging.prepare(plan)
         self._console.close()
-        in_use = _with_tables(plan)
+        in_use = _list_databases_with_tables(plan)
         causes = {item.database: item for item in sorted(self._failures, reverse=True) if item.database in in_use}
         for item in plan.touched - self._failures.keys():
             if cause := causes.get(item.database):
@@ -77,18 +78,22 @@ class DatabaseRestore:
 
     @contextmanager
     def holding(self) -> Iterator[HeldTables]:
-        """Keep all clients away from the tables until `finish` has switched them. Raises SqlFailed if it cannot."""
+        """Lock the plan's tables against all clients until `finish` has switched them. Raises SqlFailed."""
         with self._console as console, SqlConsole(self._find, whole_requests=True) as side:
             if self.plan.switches:
-                self._lock()
+                self._lock_plan_tables()
                 console.is_pinned = True
             try:
                 yield HeldTables(console, side, self.plan)
             finally:
                 console.is_pinned = False
 
-    def _lock(self) -> None:
-        """Lock the tables. That opens those to which a trigger or a cascade leads, so a corrupt one must go first."""
+    def _lock_plan_tables(self) -> None:
+        """Lock the plan's tables. If a corrupt table that the plan replaces prevents that, drop it and try again.
+
+        Locking also opens the tables to which a trigger or a cascade leads. A dropped table is marked as half restored,
+        reported, and updated in `self.plan`.
+        """
         plan, console = self.plan, self._console
         try:
             lock_tables(console, [*plan.held, *map(staged, plan.loaded)])
@@ -103,39 +108,40 @@ class DatabaseRestore:
             console.rows("".join(item.drop for item in corrupt))
             listed = {item: digest for item, digest in plan.listed.items() if plan.current[item].owner not in corrupt}
             self.plan = replace(plan, marked=marked, listed=listed)
-            self._lock()
+            self._lock_plan_tables()
 
     def finish(self, held: HeldTables) -> dict[SqlItem, str]:
-        """Switch the tables and create all else. Return the reason for each item that failed."""
+        """Switch the tables, and restore accounts and other items. Return the reason for each item that failed."""
         plan, console = self.plan, self._console
         left_out = self._failures.keys() - plan.touched
         switch = TableSwitch(console, plan)
         switch.prepare(held.side)
         pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
         pending |= {item for item in plan.dropped if item.kind == "table"}
-        in_use = _with_tables(plan)
+        in_use = _list_databases_with_tables(plan)
         lacking = {item for item in left_out if item.kind == "table" and item.database not in in_use}
         pending |= {SqlItem("account", "", name) for name in plan.accounts}
-        self._report_all(self._changing, ItemChange.UNKNOWN)
+        self._report_all(self._changing_items, ItemChange.UNKNOWN)
         mark_unfinished(held.side, plan.marked | pending | lacking)
         self._has_begun = True
         if plan.switches:
-            self._switch(switch)
+            self._run_switch(switch)
         # A binary log makes the server refuse most functions.
         needs_trust = is_logging(console) and any(item.kind == "function" for item in plan.created)
         with lifted(console, "log_bin_trust_function_creators", int(needs_trust)):
             self._create_accounts()
             self._create_programs(switch.triggers)
             self._finish_accounts()
-        self._report_done(self._changing - self._failures.keys())
+        self._report_done(self._changing_items - self._failures.keys())
         if not switch.unplaced:
             drop_staging(console)
-        incomplete = _databases(left_out)
+        incomplete = _list_databases_of(left_out)
         still_half = {item for item in plan.marked if item.database in incomplete}
         mark_unfinished(console, plan.unfinished | switch.unplaced | lacking | still_half | self._ungranted)
         return self._failures
 
-    def _switch(self, switch: TableSwitch) -> None:
+    def _run_switch(self, switch: TableSwitch) -> None:
+        """Run the table switch, and record its results. If it fails before any drop, reset the markers and reports."""
         plan, console = self.plan, self._console
         try:
             switch.run()
@@ -145,14 +151,14 @@ class DatabaseRestore:
             if was_first_step and plan.held <= list_items(console).keys():
                 mark_unfinished(console, plan.marked)
                 self._has_begun = False
-                self._report_all(self._changing - self._corrupt, ItemChange.UNCHANGED)
+                self._report_all(self._changing_items - self._corrupt, ItemChange.UNCHANGED)
             raise
         self._failures |= switch.failures
         self.placed = switch.placed
         self._report_done(switch.placed | plan.held.intersection(plan.dropped))
 
     @property
-    def _changing(self) -> frozenset[SqlItem]:
+    def _changing_items(self) -> frozenset[SqlItem]:
         """All items that `finish` changes."""
         accounts = (*self.plan.accounts, *self.plan.grants)
         return self.plan.touched.union(SqlItem("account", "", name) for name in accounts)
@@ -161,9 +167,10 @@ class DatabaseRestore:
         self._report({str(item): change for item in items})
 
     def _report_done(self, items: Collection[SqlItem]) -> None:
-        self._report({str(item): self._change_of(item) for item in items})
+        self._report({str(item): self._classify_change(item) for item in items})
 
-    def _change_of(self, item: SqlItem) -> ItemChange:
+    def _classify_change(self, item: SqlItem) -> ItemChange:
+        """Return whether the plan drops, replaces or creates an item, or only adds grants to it."""
         if item in self.plan.dropped:
             return ItemChange.DROPPED
         if item in self.plan.current:
@@ -172,20 +179,21 @@ class DatabaseRestore:
             return ItemChange.GRANTED
         return ItemChange.CREATED
 
-    def _note(self, item: SqlItem, reason: str) -> None:
+    def _record_failure(self, item: SqlItem, reason: str) -> None:
         if reason:
             self._failures[item] = reason
 
     def _create_accounts(self) -> None:
-        """Views need their definers, with the grants on what exists so far."""
+        """Create the missing accounts, and grant what can be granted so far. Views need their definers to exist."""
         if not (self.plan.accounts or self.plan.grants):
             return
         existing, _ = read_accounts(self._console)
         missing = [SqlItem("account", "", name) for name in self.plan.accounts if name not in existing]
-        self._in_any_order(missing, lambda item: self._console.attempt(f"{self.plan.accounts[item.name][0]};"))
-        self._grant()
+        self._create_with_retries(missing, lambda item: self._console.attempt(f"{self.plan.accounts[item.name][0]};"))
+        self._grant_privileges()
 
-    def _grant(self) -> dict[SqlItem, str]:
+    def _grant_privileges(self) -> dict[SqlItem, str]:
+        """Run the planned grants for the accounts that have not failed. Return each one's error; empty on success."""
         # Up to 5.7, a grant would create an account that is missing, without a password.
         accounts = {SqlItem("account", "", name): lines[1:] for name, lines in self.plan.accounts.items()}
         for name, privileges in self.plan.grants.items():
@@ -194,27 +202,29 @@ class DatabaseRestore:
         return {item: grant(self._console, lines, failed) for item, lines in accounts.items() if item not in failed}
 
     def _create_programs(self, done: Collection[SqlItem]) -> None:
-        """Create and drop all but the tables with rows, and the triggers that are `done`."""
+        """Drop and create the planned items that store no rows, except the `done` triggers. Record failures."""
         unchanged = self._failures.keys() - self.placed
         self._drop_programs(done, unchanged)
         ordered = creation_order(self.plan.created.values())
         states = [state for state in ordered if not state.has_rows and state.item not in done]
         for state in states:
             if state.item.kind == "database" and state.item in self.plan.current:
-                self._note(state.item, self._console.attempt(f"ALTER{state.statement.removeprefix('CREATE')};"))
+                self._record_failure(
+                    state.item, self._console.attempt(f"ALTER{state.statement.removeprefix('CREATE')};")
+                )
             elif state.table and state.owner in unchanged:
-                self._note(state.item, f"it is left as it is, like {state.owner}")
+                self._record_failure(state.item, f"it is left as it is, like {state.owner}")
         programs = [state.item for state in states if state.item.kind != "database" and state.owner not in unchanged]
         self._replace_programs(programs)
 
     def _drop_programs(self, done: Collection[SqlItem], unchanged: Collection[SqlItem]) -> None:
-        """Drop what is left to drop, except the triggers of the tables that have failed and are `unchanged`."""
+        """Drop the planned items that the switch did not drop, except the triggers of failed, `unchanged` tables."""
         for item in self.plan.dropped:
             is_switched_out = item.kind == "table" or (item.kind == "view" and self.plan.switches)
             if is_switched_out or item in done:
                 continue
             if self.plan.current[item].owner not in unchanged:
-                self._note(item, self._console.attempt(item.drop))
+                self._record_failure(item, self._console.attempt(item.drop))
 
     def _replace_programs(self, programs: Collection[SqlItem]) -> None:
         """Replace each program. The views that fail are tried again, after the grants and in any order."""
@@ -224,14 +234,14 @@ class DatabaseRestore:
         saved = {name: lines for name, lines in self._saved.accounts.items() if name in existing}
         create = partial(self._replace_with_grants, existing=existing, saved=saved)
         for item in programs:
-            self._note(item, create(item))
+            self._record_failure(item, create(item))
         if views := [item for item in programs if item.kind == "view" and item in self._failures]:
-            self._grant()
-            self._in_any_order(views, create)
+            self._grant_privileges()
+            self._create_with_retries(views, create)
 
     def _replace_with_grants(self, item: SqlItem, existing: Accounts, saved: Accounts) -> str:
         """Replace a program, and give back the grants that its DROP removes. Return why that failed, if it did."""
-        reason = self._replace(item)
+        reason = self._replace_item(item)
         had_grants = item in self.plan.current and item not in self.plan.marked
         accounts = existing if had_grants else saved
         refused = grant(self._console, grants_on(item, accounts))
@@ -239,47 +249,56 @@ class DatabaseRestore:
 
     def _finish_accounts(self) -> None:
         """Give the remaining grants. An account that lacks one stays marked, so that the next restore continues."""
-        for item, reason in self._grant().items():
+        for item, reason in self._grant_privileges().items():
             if item.name in self.plan.grants:  # the next comparison finds what it still lacks
-                self._note(item, reason)
+                self._record_failure(item, reason)
             elif reason:
                 self._ungranted.add(item)
-                self._note(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
+                self._record_failure(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
 
-    def _replace(self, item: SqlItem) -> str:
-        """Create an item without rows. If that fails, put back the present one, and return the reason."""
+    def _replace_item(self, item: SqlItem) -> str:
+        """Create an item that stores no rows. If that fails, recreate the former one, and return the reason."""
         console, database = self._console, identifier(item.database)
         console.announce(f"create {item}")
         try:
             [[collation]] = console.rows(f"USE {database};\nSELECT @@collation_database;")
         except SqlFailed as error:
             return error.reason
-        reason = self._execute(self.plan.created[item], collation)
+        reason = self._run_creation_script(self.plan.created[item], collation)
         present = self.plan.current.get(item)
-        if reason and present and present.statement and not present.has_rows and not self._execute(present, collation):
+        if (
+            reason
+            and present
+            and present.statement
+            and not present.has_rows
+            and not self._run_creation_script(present, collation)
+        ):
             return f"it cannot be created, and the present one is kept: {reason}"
         return reason and f"it cannot be created: {reason}"
 
-    def _execute(self, state: ItemState, collation: str) -> str:
+    def _run_creation_script(self, state: ItemState, collation: str) -> str:
         reason = self._console.attempt(state.script(collation))
         if reason and state.collation not in ("", collation):
             self._console.rows(f"ALTER DATABASE {identifier(state.item.database)} COLLATE {collation};")
         return reason
 
-    def _in_any_order(self, items: Collection[SqlItem], create: Callable[[SqlItem], str]) -> None:
-        """Create items that may need each other: try again while any succeeds."""
+    def _create_with_retries(self, items: Collection[SqlItem], create: Callable[[SqlItem], str]) -> None:
+        """Call `create` for items that may need each other, and retry the failed ones while any succeeds.
+
+        `_failures` gets the last result of each.
+        """
         for item in items:
             self._failures.pop(item, None)
-            self._note(item, create(item))
+            self._record_failure(item, create(item))
         failed = [item for item in items if item in self._failures]
         if 0 < len(failed) < len(items):
-            self._in_any_order(failed, create)
+            self._create_with_retries(failed, create)
 
 
-def _with_tables(plan: DatabasePlan) -> set[str]:
+def _list_databases_with_tables(plan: DatabasePlan) -> set[str]:
     """Return the databases that had a table with rows before the restore."""
     return {item.database for item, state in plan.current.items() if state.has_rows}
 
 
-def _databases(items: Collection[SqlItem]) -> set[str]:
+def _list_databases_of(items: Collection[SqlItem]) -> set[str]:
     return {item.database for item in items}

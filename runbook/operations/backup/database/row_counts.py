@@ -1,4 +1,4 @@
-"""How many rows of a table each backup has."""
+"""Count the rows that each backup has of a table."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def row_counts(backups: Sequence[Backup], tables: Sequence[str]) -> dict[str, di
 
     Raises BackupError for a table that is known to be in none of the backups.
     """
-    counts = {backup.id: _counts_of(backup, tables) for backup in backups}
+    counts = {backup.id: _count_rows(backup, tables) for backup in backups}
     healths = [backup.manifest.health("database") for backup in backups]
     items = {item for health in healths for item in (*health.holds, *health.lacks)}
     known = sorted(item.removeprefix("table ") for item in items if item.startswith("table "))
@@ -30,11 +30,12 @@ def row_counts(backups: Sequence[Backup], tables: Sequence[str]) -> dict[str, di
     return counts
 
 
-def _counts_of(backup: Backup, tables: Sequence[str]) -> dict[str, int | str]:
+def _count_rows(backup: Backup, tables: Sequence[str]) -> dict[str, int | str]:
+    """Return, by table, the number of rows in one backup, or why there is no number."""
     health = backup.manifest.health("database")
     if health.failure:
         return dict.fromkeys(tables, _NOT_SAVED)
-    known, unknown = _recorded(backup)
+    known, unknown = _read_saved_counts(backup)
     counts: dict[str, int | str] = {}
     for table in tables:
         item = f"table {table}"
@@ -51,8 +52,8 @@ def _counts_of(backup: Backup, tables: Sequence[str]) -> dict[str, int | str]:
     return counts
 
 
-def _recorded(backup: Backup) -> tuple[Mapping[str, int], str]:
-    """Return all counts, or why they are unknown. Earlier versions wrote them only to the catalog or the dump."""
+def _read_saved_counts(backup: Backup) -> tuple[Mapping[str, int], str]:
+    """Return the row counts by table, and why they are unknown, if so. Older manifests lack them: read the catalog."""
     summary = backup.manifest.parts["database"]
     if "rows" in summary:
         return summary["rows"], ""

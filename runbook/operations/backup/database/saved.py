@@ -1,4 +1,4 @@
-"""The part `database` as a backup has it: a catalog and a file for each table, or in format 1 a dump of mysqldump."""
+"""Read the part `database` of a backup: a catalog and one file per table, or in format 1 the output of mysqldump."""
 
 from __future__ import annotations
 
@@ -42,16 +42,16 @@ class SavedCatalog:
 
 def entry_of(item: SqlItem) -> str:
     """Return the entry of a database or a table. Characters other than letters, digits, `_` and `-` become `%XX`."""
-    database, name = _file_name(item.database), _file_name(item.name)
+    database, name = _escape_file_name(item.database), _escape_file_name(item.name)
     return f"database/{database}/tables/{name}.sql" if name else f"database/{database}/database.sql"
 
 
-def _file_name(name: str) -> str:
+def _escape_file_name(name: str) -> str:
     return re.sub(r"[^\w-]", lambda match: "%" + encoded(match[0]).hex("%").upper(), name)
 
 
 class SavedDatabase:
-    """What a backup has of MySQL. Methods raise BackupError."""
+    """The MySQL items, rows and accounts of one backup. Methods raise BackupError."""
 
     is_exact = True
     """Whether its checksums come from the server that was saved."""
@@ -88,21 +88,21 @@ class SavedDatabase:
 
     def rows(self, table: SqlItem) -> Iterator[bytes]:
         """Yield the INSERT statements of a table. Ask for the tables in the order of `items`."""
-        skipped = self._fact(table, "rows_at")
+        skipped = self._get_table_fact(table, "rows_at")
         for chunk in self.backup.chunks(self.entry(table)):
             yield chunk[skipped:]
             skipped = max(0, skipped - len(chunk))
 
     def room(self, table: SqlItem) -> int:
         """Return an estimate of the bytes that the table takes in a server."""
-        return max(self._fact(table, "on_disk"), self.backup.entry(self.entry(table)).size)
+        return max(self._get_table_fact(table, "on_disk"), self.backup.entry(self.entry(table)).size)
 
     def longest(self, table: SqlItem) -> int:
-        """Return about the bytes of the longest of its statements."""
-        return self._fact(table, "longest")
+        """Return the approximate size in bytes of the table's longest INSERT statement."""
+        return self._get_table_fact(table, "longest")
 
     def measure(self, console: SqlConsole, state: ItemState) -> RowSum:
-        """Return the sum of a table in a server, comparable with the saved one. Raises SqlFailed."""
+        """Return a table's row count and checksum on a server, comparable with the saved ones. Raises SqlFailed."""
         return row_sum(console, state.item, state.columns)
 
     def server_sum(self, state: ItemState) -> RowSum | None:
@@ -112,13 +112,13 @@ class SavedDatabase:
     def limits(self, states: list[ItemState]) -> list[str]:
         """Describe what a comparison of these items leaves out."""
         limits = []
-        if names := _tables_with(states, r"` json\b"):
+        if names := _name_matching_tables(states, r"` json\b"):
             limits.append(f"JSON is saved and compared as text, without SQL types such as DATE inside it: {names}")
-        if names := _tables_with(states, r" GENERATED ALWAYS "):
+        if names := _name_matching_tables(states, r" GENERATED ALWAYS "):
             limits.append(Note.detail(f"generated columns are computed again, and not compared: {names}"))
         return limits
 
-    def _fact(self, table: SqlItem, name: str) -> int:
+    def _get_table_fact(self, table: SqlItem, name: str) -> int:
         return int(self.backup.entry(self.entry(table)).facts[name])
 
 
@@ -179,10 +179,10 @@ class _SavedDump(SavedDatabase):
             "this backup has format 1, without checksums of the server: rows are compared as mysqldump prints them, "
             "which hides characters that Unicode lacks, and emoji or bytes in defaults"
         ]
-        if names := _tables_with(states, r"` float\b"):
+        if names := _name_matching_tables(states, r"` float\b"):
             limits.append(Note.warning(f"it has only six digits of each FLOAT, and a restore rounds them: {names}"))
         return limits
 
 
-def _tables_with(states: list[ItemState], pattern: str) -> str:
+def _name_matching_tables(states: list[ItemState], pattern: str) -> str:
     return first([state.item.path for state in states if state.has_rows and re.search(pattern, state.statement)], 10)

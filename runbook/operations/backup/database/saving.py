@@ -67,7 +67,7 @@ def needs_lock(states: ItemStates, may_lock: bool) -> bool:
 
 
 def described(items: Collection[SqlItem], lock: bool) -> str:
-    """Return the line for a summary."""
+    """Return the summary line: the numbers of tables and databases, and whether writers are locked out."""
     tables = plural(sum(item.kind in ("table", "view") for item in items), "table")
     databases = plural(sum(item.kind == "database" for item in items), "database")
     return f"{tables} in {databases}, {'locked against writers during the dump' if lock else 'in one transaction'}"
@@ -91,9 +91,9 @@ class DatabaseSaver:
         self.saved: ItemStates = {}
 
     def save(self, *, may_lock: bool) -> dict[str, Any]:
-        """Add the entries, and return the summary (`Part.save`)."""
+        """Add the database's entries to the writer, and return the summary (`Part.save`). Retry if a table fails."""
         while True:
-            states = self._listed()
+            states = self._list_items_in_scope()
             before = {item: state.described for item, state in states.items()}
             self._read_definitions(states, may_lock)
             lock = bool(without_transactions(states.values()))
@@ -104,10 +104,10 @@ class DatabaseSaver:
                 self._never_saved = list(never_saved(self._console))
             self._console.rows("ROLLBACK;\nUNLOCK TABLES;")
             if is_saved:
-                return self._finish(states, lock)
+                return self._finish_backup(states, lock)
 
     def _read_definitions(self, states: ItemStates, may_lock: bool) -> None:
-        """Read each item, and give a problem to those that failed in an earlier try or would need the lock."""
+        """Read each item's definition into `states`. Set `problem` if it failed earlier or needs a forbidden lock."""
         for item, state in states.items():
             state.problem = state.problem or self._problems.get(item, "")
             self._reader.read(self._console, state)
@@ -121,7 +121,7 @@ class DatabaseSaver:
             if item.kind == "table" and (state.problem or not is_saved):
                 self._writer.entries.pop(entry_of(item), None)
 
-    def _listed(self) -> ItemStates:
+    def _list_items_in_scope(self) -> ItemStates:
         states = list_items(self._console, self._scope or ())
         if self._scope is None:
             return states
@@ -129,7 +129,10 @@ class DatabaseSaver:
         return {item: state for item, state in states.items() if item in wanted}
 
     def _save_tables(self, states: ItemStates, before: dict[SqlItem, str], lock: bool) -> bool:
-        """Return whether all were saved from one snapshot, at which the catalog was as `before`."""
+        """Begin a transaction, with a global read lock if `lock`, and add each table to the backup from one snapshot.
+
+        Return False if the backup must begin again: a table failed, or the catalog is no longer as `before`.
+        """
         console = self._console
         sizes = table_sizes(console)
         if lock:
@@ -146,11 +149,11 @@ class DatabaseSaver:
         altered = self._hold_definitions(tables)
         if altered is None:
             return False
-        if not self._take_snapshot(transactional[:1], lock):
+        if not self._pin_snapshot(transactional[:1], lock):
             return False
-        if not self._is_steady(states, before, altered):
+        if not self._accept_catalog(states, before, altered):
             return False
-        return self._for_each(tables, lambda state: self._save_table(state, sizes.get(state.item, 0)))
+        return self._run_for_each_table(tables, lambda state: self._save_table(state, sizes.get(state.item, 0)))
 
     def _hold_definitions(self, tables: Iterable[ItemState]) -> list[SqlItem] | None:
         """Lock the tables against DDL. Return those that were altered since they were read; None if one fails."""
@@ -161,14 +164,17 @@ class DatabaseSaver:
             try:
                 is_unchanged = hold_definition(self._console, state)
             except SqlFailed as error:
-                self._note_failure(state.item, error)
+                self._record_failure(state.item, error)
                 return None
             if not is_unchanged:
                 altered.append(state.item)
         return altered
 
-    def _take_snapshot(self, tables: Collection[ItemState], lock: bool) -> bool:
-        """Read from `tables`, which fixes the snapshot, and note the position of the binary log. Like `_for_each`."""
+    def _pin_snapshot(self, tables: Collection[ItemState], lock: bool) -> bool:
+        """Pin the transaction's snapshot by reading a row of each table. Return False if a read fails.
+
+        For a full backup, also store the binary log's position, or why it is unknown.
+        """
         console = self._console
 
         def read(state: ItemState) -> None:
@@ -177,21 +183,21 @@ class DatabaseSaver:
         self._position = None
         self._no_position = ""
         if self._scope is not None or not is_logging(console):
-            return self._for_each(tables, read)
+            return self._run_for_each_table(tables, read)
         if lock:
             self._position = read_position(console)
-            return self._for_each(tables, read)
+            return self._run_for_each_table(tables, read)
         is_taken = True
         try:
             with paused_commits(console) as position:
-                is_taken = self._for_each(tables, read)
+                is_taken = self._run_for_each_table(tables, read)
         except PositionUnknown as error:
             self._no_position = f"position in the binary log: {error}"
-            return is_taken and self._for_each(tables, read)
+            return is_taken and self._run_for_each_table(tables, read)
         self._position = position
         return is_taken
 
-    def _for_each(self, tables: Iterable[ItemState], action: Callable[[ItemState], None]) -> bool:
+    def _run_for_each_table(self, tables: Iterable[ItemState], action: Callable[[ItemState], None]) -> bool:
         """Call `action` for the tables without a problem. Return False if one fails, which ends the transaction."""
         for state in tables:
             if state.problem:
@@ -199,11 +205,11 @@ class DatabaseSaver:
             try:
                 action(state)
             except SqlFailed as error:
-                self._note_failure(state.item, error)
+                self._record_failure(state.item, error)
                 return False
         return True
 
-    def _note_failure(self, table: SqlItem, error: SqlFailed) -> None:
+    def _record_failure(self, table: SqlItem, error: SqlFailed) -> None:
         """Spend a retry on a table that has failed, or leave it out of the next try. Raises HostDiskFull."""
         self._console.raise_if_full()
         if error.number not in _TRANSIENT or not self._retries:
@@ -214,6 +220,7 @@ class DatabaseSaver:
             self._retries -= 1
 
     def _save_table(self, state: ItemState, on_disk: int) -> None:
+        """Add a table's definition and rows to the backup. Store its checksum, and any problem, in `state`."""
         item = state.item
         console = self._console
         console.announce(f"sum up {item}")
@@ -231,9 +238,12 @@ class DatabaseSaver:
         elif total.inexact:
             state.uncovered.append(f"the exact JSON of {plural(total.inexact, 'row')}, whose text parses differently")
 
-    def _is_steady(self, states: ItemStates, before: dict[SqlItem, str], altered: list[SqlItem]) -> bool:
-        """Return whether the catalog is as `before`. At the last try, the items that have changed fail instead."""
-        after = self._listed()
+    def _accept_catalog(self, states: ItemStates, before: dict[SqlItem, str], altered: list[SqlItem]) -> bool:
+        """Return False, and spend a retry, if the catalog differs from `before` or tables were `altered`.
+
+        With no retry left, set `problem` for the changed items in `states`, and return True.
+        """
+        after = self._list_items_in_scope()
         changed = [item for item, state in after.items() if state.described != before.get(item)]
         changed += before.keys() - after.keys()
         changed += altered
@@ -245,32 +255,32 @@ class DatabaseSaver:
                 states.setdefault(item, after[item]).problem = "it was created or altered during the backup"
         return True
 
-    def _finish(self, states: ItemStates, lock: bool) -> dict[str, Any]:
-        """Add the catalog, the accounts and the scripts to the saved tables, and return the summary."""
+    def _finish_backup(self, states: ItemStates, lock: bool) -> dict[str, Any]:
+        """Add the catalog, the accounts and the scripts to the backup, set `saved`, and return the summary."""
         for state in states.values():
             if state.engine == SEQUENCE:  # it must be ahead of the numbers in the rows
                 self._reader.read(self._console, state)
             if not state.problem:
-                state.problem = self._unsaved_owner(state, states)
+                state.problem = self._describe_unsaved_owner(state, states)
         self.saved = {item: state for item, state in states.items() if not state.problem}
         problems = {str(item): state.problem for item, state in states.items() if state.problem}
-        uncovered = _uncovered_items(self.saved, problems)
+        uncovered = _describe_uncovered_items(self.saved, problems)
 
         accounts: Accounts = {}
         if self._scope is None:
             accounts, unread = read_accounts(self._console)
             problems |= {f"account {name}": reason for name, reason in unread.items()}
             uncovered += self._never_saved
-            uncovered += _uncovered_grants(accounts)
+            uncovered += _describe_proxy_grants(accounts)
 
         self._save_catalog(problems, uncovered)
-        self._writer.add_json(ACCOUNTS, accounts if self._scope is None else self._grantees(self.saved))
+        self._writer.add_json(ACCOUNTS, accounts if self._scope is None else self._read_routine_grantees(self.saved))
         self._writer.uncovered += [f"MySQL's {text}" for text in (*uncovered, self._no_position) if text]
-        summary = self._summary(accounts, problems, lock)
+        summary = self._build_summary(accounts, problems, lock)
         summary["joined"] = {"dump.sql": self._save_scripts(self.saved)}
         return summary
 
-    def _unsaved_owner(self, state: ItemState, states: ItemStates) -> str:
+    def _describe_unsaved_owner(self, state: ItemState, states: ItemStates) -> str:
         """Return the problem of an item whose database or table is not saved; empty if both are."""
         for owner in (SqlItem("database", state.item.database), state.owner):
             is_saved = owner in states and not states[owner].problem
@@ -284,7 +294,8 @@ class DatabaseSaver:
         catalog = SavedCatalog(version, list(self.saved.values()), sorted(problems), uncovered, scope)
         self._writer.add_json(CATALOG, asdict(catalog))
 
-    def _summary(self, accounts: Accounts, problems: Mapping[str, str], lock: bool) -> dict[str, Any]:
+    def _build_summary(self, accounts: Accounts, problems: Mapping[str, str], lock: bool) -> dict[str, Any]:
+        """Return the part's summary for the manifest (`Part.save`)."""
         rows = {item: state.total.rows for item, state in self.saved.items() if state.total}
         return {
             "text": described(self.saved, lock),
@@ -298,7 +309,7 @@ class DatabaseSaver:
             "unfinished": bool(RestoreLeftovers.read(self._console).items),
         }
 
-    def _grantees(self, saved: ItemStates) -> Accounts:
+    def _read_routine_grantees(self, saved: ItemStates) -> Accounts:
         """Return the accounts that lose a grant when the saved routines are dropped."""
         routines = [item for item in saved if item.kind in ("function", "procedure")]
         accounts = read_accounts(self._console)[0] if routines else {}
@@ -310,7 +321,7 @@ class DatabaseSaver:
         return self._scope is None or item in self._scope or item.kind == "database"
 
     def _save_scripts(self, saved: ItemStates) -> list[str]:
-        """Add the entries that a load by hand needs besides the tables, and return all in the order of that load."""
+        """Add the scripts that a manual load needs besides the tables. Return all entry names in loading order."""
         names = []
         programs = [SETTINGS]
         databases = {item.database: state for item, state in saved.items() if item.kind == "database"}
@@ -328,13 +339,13 @@ class DatabaseSaver:
         return [*names, PROGRAMS]
 
 
-def _uncovered_items(saved: ItemStates, problems: Mapping[str, str]) -> list[str]:
+def _describe_uncovered_items(saved: ItemStates, problems: Mapping[str, str]) -> list[str]:
     """Describe what no backup can hold: invalid items, and parts of saved ones."""
     invalid = [f"{item}: {text}" for item, text in problems.items() if text == INVALID]
     inexact = [f"{item}: {text}" for item, state in saved.items() for text in state.uncovered]
     return invalid + inexact
 
 
-def _uncovered_grants(accounts: Accounts) -> list[str]:
+def _describe_proxy_grants(accounts: Accounts) -> list[str]:
     proxies = (name for name, lines in accounts.items() if any(line.startswith(PROXY) for line in lines))
     return [f"account {name}: its PROXY grant, which root@localhost must give" for name in proxies]

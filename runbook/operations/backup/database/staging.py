@@ -1,4 +1,4 @@
-"""Load saved tables aside, and find all that would keep them from taking their place, before any is replaced."""
+"""Load saved tables into staging databases, and find every obstacle to their switch before any table is replaced."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from runbook.services.mysql.rows import LARGEST_PACKET, row_sum
 
 
 class Staging:
-    """The tables of one restore that are aside. They have no foreign keys and no triggers yet."""
+    """The staged tables of one restore. They have no foreign keys and no triggers yet."""
 
     def __init__(self, find: Callable[[], ContainedServer], saved: SavedDatabase) -> None:
         self._find = find
@@ -27,21 +27,21 @@ class Staging:
         self._loads: dict[SqlItem, str] = {}  # why each load failed; empty if it did not
 
     def prepare(self, plan: DatabasePlan) -> dict[SqlItem, str]:
-        """Load the tables of a plan that are not aside yet. Return the reason for each item that cannot be restored."""
+        """Create missing databases and sequences, and stage the plan's tables. Return why items cannot be restored."""
         with SqlConsole(self._find, changes=True, whole_requests=True) as console:
             reasons = _create_missing_containers(console, plan)
             console.close()  # only one script at a time changes a host
             with SqlConsole(self._find, changes=True) as loader:
                 for item, state in plan.loaded.items():
                     if item not in self._loads:
-                        self._loads[item] = self._load(loader, state)
+                        self._loads[item] = self._stage_table(loader, state)
             for item in plan.loaded:
-                reasons[item] = self._loads[item] or _misfit(console, plan, item)
+                reasons[item] = self._loads[item] or _describe_key_conflict(console, plan, item)
             reasons |= _try_tables_without_rows(console, plan)
         return {item: reason for item, reason in reasons.items() if reason}
 
-    def _load(self, loader: SqlConsole, state: ItemState) -> str:
-        """Load a table aside, and return what is wrong with it; empty if it is as saved."""
+    def _stage_table(self, loader: SqlConsole, state: ItemState) -> str:
+        """Load a table into its staging database. Return why that failed; empty if the table is as saved."""
         if reason := load_table(loader, self._saved, state, staged(state.item)):
             return f"it does not load as it was saved, and is left as it is: {reason}"
         return ""
@@ -70,7 +70,7 @@ def load_table(loader: SqlConsole, saved: SavedDatabase, state: ItemState, aside
 
 
 def large_packets(console: SqlConsole, saved: SavedDatabase, tables: Iterable[SqlItem]) -> AbstractContextManager[None]:
-    """Let new sessions send the longest statement of these tables, for a while."""
+    """Return a context in which the server's `max_allowed_packet` fits the longest statement of these tables."""
     longest = max(map(saved.longest, tables), default=0)
     # A row is longer as SQL. Statements of mariadb-dump have 1 MB before their longest line.
     return lifted(console, "max_allowed_packet", min(longest + (2 << 20), LARGEST_PACKET))
@@ -78,7 +78,7 @@ def large_packets(console: SqlConsole, saved: SavedDatabase, tables: Iterable[Sq
 
 @contextmanager
 def lifted(console: SqlConsole, name: str, needed: int) -> Iterator[None]:
-    """Raise a global variable to `needed` for a while, unless it is that high."""
+    """Set the server's global variable `name` to at least `needed` within the context, and reset it afterwards."""
     [[usual]] = console.rows(f"SELECT @@GLOBAL.{name} + 0;")
     if int(usual) >= needed:
         yield
@@ -95,7 +95,7 @@ def lifted(console: SqlConsole, name: str, needed: int) -> Iterator[None]:
 
 
 def _create_missing_containers(console: SqlConsole, plan: DatabasePlan) -> dict[SqlItem, str]:
-    """Create the databases and sequences that are missing: the default of a column may name a sequence."""
+    """Create the missing databases and sequences, which a column default may name. Return each one's error, if any."""
     reasons = {}
     for state in creation_order(plan.created.values()):
         if state.item in plan.current:
@@ -108,7 +108,7 @@ def _create_missing_containers(console: SqlConsole, plan: DatabasePlan) -> dict[
 
 
 def _try_tables_without_rows(console: SqlConsole, plan: DatabasePlan) -> dict[SqlItem, str]:
-    """Create aside those that replace a table with rows: the server may lack their engine."""
+    """Stage each rowless item that replaces a table with rows: its engine may be missing. Return the failures."""
     reasons = {}
     for item, state in plan.created.items():
         if not state.has_rows and plan.current.get(item, state).has_rows:
@@ -119,16 +119,19 @@ def _try_tables_without_rows(console: SqlConsole, plan: DatabasePlan) -> dict[Sq
     return reasons
 
 
-def _misfit(console: SqlConsole, plan: DatabasePlan, table: SqlItem) -> str:
-    """Return why a table that stays is in the way. A server refuses a table that does not fit the keys to it."""
+def _describe_key_conflict(console: SqlConsole, plan: DatabasePlan, table: SqlItem) -> str:
+    """Describe a foreign key of a kept table that does not fit the staged `table`; empty if all fit.
+
+    The server would refuse such a table.
+    """
     for key in plan.keys.get(table, ()):
-        if key.child not in plan.touched and not _fits(console, table, key):
+        if key.child not in plan.touched and not _try_foreign_key(console, table, key):
             return f"it is left as it is, because a foreign key of {key.child} would not fit: restore both together"
     return ""
 
 
-def _fits(console: SqlConsole, table: SqlItem, key: ReferringKey) -> bool:
-    """Try a foreign key of another table on an empty copy of that table."""
+def _try_foreign_key(console: SqlConsole, table: SqlItem, key: ReferringKey) -> bool:
+    """Return whether a foreign key fits the staged `table`. Try it on an empty copy of its child, which is dropped."""
     copy = staged(table)._replace(name="runbook_child")
     if console.attempt(f"CREATE TABLE {copy.sql} LIKE {key.child.sql};"):
         return True  # an unreadable child must not keep its parent from being restored

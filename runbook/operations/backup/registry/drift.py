@@ -1,4 +1,4 @@
-"""How the images of a registry differ from those of a backup, by its API and by its files."""
+"""Compare the images of a registry with those of a backup, through its API and its files."""
 
 from __future__ import annotations
 
@@ -61,16 +61,21 @@ class RegistryComparison:
         self._report = progress("compare images", len(images))
         trees = {name: saved.tree(name.repository, digest) for name, digest in images.items()}
         self.files = files = directory.read(registry)
-        self.damaged = directory.damaged(files, (digest for tree in trees.values() for digest in _contents(tree)))
+        self.damaged = directory.damaged(
+            files, (digest for tree in trees.values() for digest in _list_file_digests(tree))
+        )
         self.intact = {
             blob: name.repository
             for name, tree in trees.items()
             for blob in stored_blobs(tree)
             if blob in files.blobs and blob not in self.damaged and files.links_blob(name.repository, blob)
         }
-        self.drift = [drift for drift in registry.map(lambda name: self._drift(name, trees[name]), trees) if drift]
+        self.drift = [
+            drift for drift in registry.map(lambda name: self._compare_image(name, trees[name]), trees) if drift
+        ]
 
-    def _drift(self, name: ImageName, manifests: list[Manifest]) -> ImageDrift | None:
+    def _compare_image(self, name: ImageName, manifests: list[Manifest]) -> ImageDrift | None:
+        """Return how an image differs from the backup; None if it is stored and served intact. Reports progress."""
         self._report()
         missized = any(self._is_missized(name.repository, blob) for blob in stored_blobs(manifests))
         drift = partial(ImageDrift, name, manifests, missized=missized)
@@ -83,7 +88,7 @@ class RegistryComparison:
         current = served or linked
         if current != manifests[0].digest:
             return drift(current, "has another image" if current else "missing")
-        if missized or self.damaged & _contents(manifests):
+        if missized or self.damaged & _list_file_digests(manifests):
             return drift(current, DAMAGED)
         if served and self._is_stored(name.repository, manifests) and self._is_served(name.repository, manifests):
             return None
@@ -91,9 +96,9 @@ class RegistryComparison:
 
     def _is_missized(self, repository: str, blob: str) -> bool:
         size, file = self._saved.size(blob), self.files.blobs.get(blob)
-        return (file is not None and file.size != size) or self._size(repository, blob) not in (None, size)
+        return (file is not None and file.size != size) or self._fetch_blob_size(repository, blob) not in (None, size)
 
-    def _size(self, repository: str, blob: str) -> int | None:
+    def _fetch_blob_size(self, repository: str, blob: str) -> int | None:
         try:
             return self._reported_size(repository, blob)
         except ServiceError as error:
@@ -104,12 +109,13 @@ class RegistryComparison:
         """Return False if a file or a link is known to be missing. The links of manifests are not cached."""
         if self.files.unavailable:
             return True
-        contents = _contents(manifests)
+        contents = _list_file_digests(manifests)
         is_linked = all(self.files.links_blob(repository, blob) for blob in contents & stored_blobs(manifests))
         return is_linked and contents <= self.files.blobs.keys()
 
     def _is_served(self, repository: str, manifests: list[Manifest]) -> bool:
-        unsized = [blob for blob in stored_blobs(manifests) if self._size(repository, blob) is None]
+        """Return whether the registry's API serves all these manifests and their blobs."""
+        unsized = [blob for blob in stored_blobs(manifests) if self._fetch_blob_size(repository, blob) is None]
         try:
             for manifest in manifests:
                 self._registry.manifest(repository, manifest.digest)
@@ -119,7 +125,7 @@ class RegistryComparison:
             return False
 
 
-def _contents(manifests: list[Manifest]) -> set[str]:
+def _list_file_digests(manifests: list[Manifest]) -> set[str]:
     """Return the digests that name files. A registry stores content of other algorithms under its SHA-256."""
     digests = stored_blobs(manifests) | {manifest.digest for manifest in manifests}
     return {digest for digest in digests if digest.startswith("sha256:")}

@@ -44,7 +44,7 @@ class SavedRegistry:
         yield self.backup.chunks(entry_name("blobs", digest))
 
     def tree(self, repository: str, digest: str) -> list[Manifest]:
-        """Return the manifest of a digest, and after it all that it lists. Raises BackupError."""
+        """Return the manifest of a digest, followed by the manifests that it lists. Raises BackupError."""
         return manifest_tree(self.manifest(repository, digest), self.manifest)
 
     def size(self, digest: str) -> int:
@@ -61,6 +61,7 @@ def save_images(registry: Registry, names: Collection[ImageName], writer: Backup
     report_image = progress("read manifests", len(names))
 
     def read(name: ImageName) -> list[Manifest]:
+        """Return an image's manifests. If they cannot be read, add the reason to `failures`, and return none."""
         report_image()
         try:
             return manifest_tree(registry.manifest(*name), registry.cached_manifest)

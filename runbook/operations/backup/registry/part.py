@@ -63,16 +63,16 @@ class RegistryPart(RestorablePart):
     def preview(self) -> str:
         with Registry.of(self.site) as registry:
             inventory = RegistryInventory.read(registry, self._directory.read(registry), ())
-        text = _counted(self._selected(inventory.images, "the registry"))
+        text = _describe_images(self._select_images(inventory.images, "the registry"))
         return text + (f"; cannot be listed: {first(sorted(inventory.unlisted), 3)}" if inventory.unlisted else "")
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        used, earlier = self._used(writer), self._earlier(writer)
+        used, earlier = self._list_used_images(writer), self._list_previous_images(writer)
         expected = used | {name for name in earlier if not name.is_pinned}
         with Registry.of(self.site) as registry:
             files = self._directory.read(registry)
             inventory = RegistryInventory.read(registry, files, expected)
-            names = self._selected(inventory.images, "the registry")
+            names = self._select_images(inventory.images, "the registry")
             failures = save_images(registry, names, writer)
             saved = set(names) - failures.keys()
             if failures:  # what was deleted meanwhile is no lack
@@ -90,34 +90,34 @@ class RegistryPart(RestorablePart):
         ]
         if gone := sorted(map(str, absent - used)):
             emit_note(Note.warning(f"in the previous backup, but no longer in the registry: {first(gone, 10)}"))
-        return _summary(saved, _by_item(failures) | dict(inventory.unlisted))
+        return _build_summary(saved, _key_by_item_name(failures) | dict(inventory.unlisted))
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
         assert isinstance(plan, RegistryPlan)
         names = [image.name for image in plan.images if image.replaces]
         with Registry.of(self.site) as registry:
             failures = save_images(registry, names, writer)
-        return _summary(set(names) - failures.keys(), _by_item(failures))
+        return _build_summary(set(names) - failures.keys(), _key_by_item_name(failures))
 
     def needs(self, backup: Backup) -> list[str]:
         saved, names = SavedRegistry(backup), {IMAGES}
-        for name, digest in self._images(backup).items():
+        for name, digest in self._select_saved_images(backup).items():
             manifests = saved.tree(name.repository, digest)
             names |= {entry_name("manifests", manifest.digest) for manifest in manifests}
             names |= {entry_name("blobs", blob) for blob in stored_blobs(manifests)}
         return sorted(names)
 
     def plan(self, backup: Backup) -> RegistryPlan:
-        saved, images = SavedRegistry(backup), self._images(backup)
+        saved, images = SavedRegistry(backup), self._select_saved_images(backup)
         with Registry.of(self.site) as registry:
             _require_running(registry)
             state = RegistryComparison(registry, self._directory, saved, images)
-        feasible = [image for image in state.drift if not self._obstacle(image)]
+        feasible = [image for image in state.drift if not self._find_obstacle(image)]
         unavailable = state.files.unavailable
         restarts = not unavailable and any(image.missized for image in feasible)
         return RegistryPlan(
-            tuple(self._difference(image, state.files) for image in state.drift),
-            tuple(self._requests(feasible, restarts)),
+            tuple(self._build_difference(image, state.files) for image in state.drift),
+            tuple(self._build_gate_requests(feasible, restarts)),
             (Note.warning(f"not compared: the content and the links of the registry's blobs: {unavailable}"),)
             if unavailable
             else (),
@@ -127,9 +127,9 @@ class RegistryPart(RestorablePart):
         )
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> list[Precondition]:
-        return [Precondition("the registry is not known to be read-only", self._is_writable, patience=0)]
+        return [Precondition("the registry is not known to be read-only", self._check_writable, patience=0)]
 
-    def _is_writable(self) -> CheckOutcome:
+    def _check_writable(self) -> CheckOutcome:
         (report,) = inspect(self.hosts.having("registry"), self.site.registry.container, lines=1)
         if "true" in report.environment.get(READ_ONLY, ""):
             hint = "wait for the end of the garbage collection, if one runs; otherwise run chapter 7 of the rollout"
@@ -151,9 +151,10 @@ class RegistryPart(RestorablePart):
                 self._directory.restart_registry()
                 require([Precondition("the registry answers again", partial(answers, self.site, None))])
             repair.push(plan.images)
-        return _by_item(repair.failures)
+        return _key_by_item_name(repair.failures)
 
-    def _difference(self, image: ImageDrift, files: StoredFiles) -> Difference:
+    def _build_difference(self, image: ImageDrift, files: StoredFiles) -> Difference:
+        """Return the plan's row for an image that differs. A tag that cannot be read counts as overwritten."""
         may_replace = image.fails and bool(files.unavailable) and not image.name.is_pinned
         return Difference(
             "registry",
@@ -162,11 +163,11 @@ class RegistryPart(RestorablePart):
             before_after({str(image.name): (image.current or ABSENT, image.digest)}),
             overwrites=image.replaces or may_replace,
             unreadable=may_replace,
-            obstacle=self._obstacle(image),
+            obstacle=self._find_obstacle(image),
         )
 
-    def _obstacle(self, image: ImageDrift) -> str:
-        """Return why the registry of the parameters cannot take an image. Its API does not reveal its version."""
+    def _find_obstacle(self, image: ImageDrift) -> str:
+        """Return why the site's registry cannot accept an image; empty if it can. Its API reveals no version."""
         program = self.site.images.get(self.site.registry.image)
         is_3 = program is not None and re.search(r":v?3(?:[.-][^/]*)?$", program.tag)
         if is_3 and any(manifest.is_schema1 for manifest in image.manifests):
@@ -175,7 +176,8 @@ class RegistryPart(RestorablePart):
             )
         return ""
 
-    def _requests(self, images: Iterable[ImageDrift], restarts: bool) -> Iterator[GateRequest]:
+    def _build_gate_requests(self, images: Iterable[ImageDrift], restarts: bool) -> Iterator[GateRequest]:
+        """Yield the gate requests for replacing tags and for restarting the registry, as far as needed."""
         if rows := [(str(image.name), image.current, image.digest) for image in images if image.replaces]:
             question = f"replace the images of {plural(len(rows), 'tag')} with the saved ones"
             yield GateRequest(RESTORE_TAGS, question, pd.DataFrame(rows, columns=["tag", "now", "afterwards"]))
@@ -184,11 +186,11 @@ class RegistryPart(RestorablePart):
             row = {"host": self._directory.host, "consequence": "pulls and pushes fail during the restart"}
             yield GateRequest(RECREATE, question, pd.DataFrame([row]))
 
-    def _images(self, backup: Backup) -> dict[ImageName, str]:
+    def _select_saved_images(self, backup: Backup) -> dict[ImageName, str]:
         images = SavedRegistry(backup).images()
-        return {name: images[name] for name in self._selected(images, f"backup {backup.id}")}
+        return {name: images[name] for name in self._select_images(images, f"backup {backup.id}")}
 
-    def _selected(self, names: Collection[ImageName], place: str) -> list[ImageName]:
+    def _select_images(self, names: Collection[ImageName], place: str) -> list[ImageName]:
         """Return the selected images, sorted. Raises BackupError for a selection that matches none."""
         chosen = set(self.selection.images)
         if unknown := chosen - {text for name in names for text in (name.repository, str(name))}:
@@ -196,14 +198,17 @@ class RegistryPart(RestorablePart):
             raise BackupError(f"{place} has no {', '.join(sorted(unknown))}", hint)
         return sorted({name for name in names if not chosen or chosen & {name.repository, str(name)}})
 
-    def _earlier(self, writer: BackupWriter) -> set[ImageName]:
+    def _list_previous_images(self, writer: BackupWriter) -> set[ImageName]:
         """Return the images that the previous backup holds or lacks."""
         previous = writer.previous(self.name)
         items = (*previous.holds, *previous.lacks) if previous else ()
         return {ImageName.parse(f"/{item.removeprefix('image ')}") for item in items if item.startswith("image ")}
 
-    def _used(self, writer: BackupWriter) -> set[ImageName]:
-        """Return the images that apps name. The registry's API does not list those without a tag."""
+    def _list_used_images(self, writer: BackupWriter) -> set[ImageName]:
+        """Return the images that apps use: the registry's API does not list those without a tag.
+
+        If Marathon does not answer, say so in `writer.uncovered`, and return none.
+        """
         try:
             images = images_from(self.site, self.site)
         except ServiceError:
@@ -222,14 +227,14 @@ def _require_running(registry: Registry) -> None:
         raise
 
 
-def _by_item(reasons: Mapping[ImageName, str]) -> dict[str, str]:
+def _key_by_item_name(reasons: Mapping[ImageName, str]) -> dict[str, str]:
     return {f"image {name}": reason for name, reason in sorted(reasons.items())}
 
 
-def _summary(saved: Collection[ImageName], lacks: Mapping[str, str]) -> dict[str, Any]:
-    return {"text": _counted(saved), "holds": sorted(f"image {name}" for name in saved), "lacks": lacks}
+def _build_summary(saved: Collection[ImageName], lacks: Mapping[str, str]) -> dict[str, Any]:
+    return {"text": _describe_images(saved), "holds": sorted(f"image {name}" for name in saved), "lacks": lacks}
 
 
-def _counted(names: Collection[ImageName]) -> str:
+def _describe_images(names: Collection[ImageName]) -> str:
     repositories = {name.repository for name in names}
     return f"{plural(len(names), 'image')} in {plural(len(repositories), 'repository', 'repositories')}"

@@ -38,20 +38,25 @@ class RegistryRepair:
 
     def replace_files(self, images: Sequence[ImageDrift]) -> None:
         """Replace the damaged files of these images on the host."""
-        self._for_each("repair blobs", images, self._replace_files)
+        self._run_for_each_image("repair blobs", images, self._replace_files)
 
     def push(self, images: Sequence[ImageDrift]) -> None:
         """Push the images. If their files cannot be compared afterwards, download their blobs instead."""
-        self._for_each("restore images", images, self._push)
+        self._run_for_each_image("restore images", images, self._push_image)
         if self._directory.read(self._registry).unavailable:
-            self._for_each("read images back", images, partial(self._download, set()))
+            self._run_for_each_image("read images back", images, partial(self._verify_by_download, set()))
 
-    def _for_each(self, step: str, images: Sequence[ImageDrift], action: Callable[[ImageDrift], None]) -> None:
-        """Act on the images that have not failed; on those of one repository in turn, as they write the same links."""
+    def _run_for_each_image(
+        self, step: str, images: Sequence[ImageDrift], action: Callable[[ImageDrift], None]
+    ) -> None:
+        """Call `action` for each image that has not failed, and add new errors to `failures`.
+
+        The images of one repository run in turn, because they write the same links.
+        """
         pending = sorted((image for image in images if image.name not in self.failures), key=lambda image: image.name)
         report = progress(step, len(pending))
 
-        def in_turn(members: Iterable[ImageDrift]) -> None:
+        def run_in_turn(members: Iterable[ImageDrift]) -> None:
             for image in members:
                 try:
                     action(image)
@@ -59,15 +64,16 @@ class RegistryRepair:
                     raise
                 except ServiceError as error:
                     self._directory.raise_if_full(error)
-                    self.failures[image.name] = f"{own_failure(self._registry, error)}; {_hint(image)}"
+                    self.failures[image.name] = f"{own_failure(self._registry, error)}; {_choose_hint(image)}"
                 except StepFailed as error:
                     self.failures[image.name] = f"{error.message}; {error.hint or _HINT}"
                 report()
 
         repositories = groupby(pending, key=lambda image: image.name.repository)
-        self._registry.map(in_turn, [list(members) for _, members in repositories])
+        self._registry.map(run_in_turn, [list(members) for _, members in repositories])
 
     def _replace_files(self, image: ImageDrift) -> None:
+        """Overwrite an image's damaged files on the host with the saved ones, and remove them from `_damaged`."""
         with self._writing:
             for digest in sorted(self._damaged & stored_blobs(image.manifests)):
                 with self._saved.blob(image.name.repository, digest) as chunks:
@@ -78,7 +84,8 @@ class RegistryRepair:
                     self._directory.write(manifest.digest, [manifest.content])
                     self._damaged.remove(manifest.digest)
 
-    def _push(self, image: ImageDrift) -> None:
+    def _push_image(self, image: ImageDrift) -> None:
+        """Push an image's blobs and manifests, then its tag. Raises StepFailed if the tag was pushed meanwhile."""
         registry, name = self._registry, image.name
         registry.copy(self._saved, image.manifests[0], image.digest, self._copied)  # the long part; it touches no tag
         for manifest in image.manifests:
@@ -87,11 +94,11 @@ class RegistryRepair:
                 with self._writing:
                     self._directory.write(manifest.digest, [manifest.content])
             registry.manifest(name.repository, manifest.digest)
-        if self._current(image) not in (None, image.current, image.digest):
+        if self._fetch_current_digest(image) not in (None, image.current, image.digest):
             raise StepFailed(f"{name} was pushed during the restore, and is kept", "run this again")
         registry.copy(self._saved, image.manifests[0], name.reference, self._copied)
 
-    def _current(self, image: ImageDrift) -> str | None:
+    def _fetch_current_digest(self, image: ImageDrift) -> str | None:
         try:
             return self._registry.find_digest(*image.name)
         except UnexpectedAnswer:
@@ -99,14 +106,14 @@ class RegistryRepair:
                 raise
             return None
 
-    def _download(self, verified: set[str], image: ImageDrift) -> None:
+    def _verify_by_download(self, verified: set[str], image: ImageDrift) -> None:
         for digest in sorted(stored_blobs(image.manifests) - verified):
             with self._registry.blob(image.name.repository, digest) as pieces:
                 deque(reported(pieces, f"read {digest[:19]}"), maxlen=0)
             verified.add(digest)
 
 
-def _hint(image: ImageDrift) -> str:
+def _choose_hint(image: ImageDrift) -> str:
     if image.manifests[0].is_schema1:
         return f"it has schema 1, which registry 2.8 accepts only with compatibility.schema1.enabled; else {_HINT}"
     return _HINT

@@ -1,4 +1,4 @@
-"""Whether hosts could be rebuilt from a backup."""
+"""Check whether a backup has all the software needed to rebuild the hosts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def rebuildable(backup: Backup, hosts: Hosts) -> dict[str, list[str | Unknown]]:
 
 
 def lacking(software: HostSoftware, entries: Collection[str]) -> Iterator[str | Unknown]:
-    """Yield what a host has, and what is not among the entries with these names."""
+    """Describe each piece of a host's software that the backup's `entries` lack. A failure yields `Unknown`."""
     if software.failure:
         yield Unknown(mask(software.failure))
     yield from software.lacks

@@ -1,4 +1,4 @@
-"""Add files to the part, and transfer none that an earlier backup has."""
+"""Add software files to a backup. A file that an earlier backup has is reused instead of transferred."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def entry_name(file: str) -> str:
 
 
 class Harvest:
-    """The part of a backup that is being made.
+    """Collects the part `software` of a backup that is being written.
 
     The digest of a file is unknown before it is made. So each has an `identity` among its facts, such as the id of an
     image, by which a later backup finds it.
@@ -57,7 +57,7 @@ class Harvest:
                         self._earlier[key], times[key] = entry, manifest.started
 
     def reuse(self, file: str, identity: str, *, counted: bool = False) -> Entry | None:
-        """Add a file that an earlier backup has intact, with this identity and, if `counted`, with a `COUNT`."""
+        """Add and return an earlier backup's intact file of this identity, with a `COUNT` if `counted`; else None."""
         earlier = self._earlier.get((entry_name(file), identity))
         if earlier is None or (counted and COUNT not in earlier.facts):
             return None
@@ -71,7 +71,10 @@ class Harvest:
         return self.writer.add(entry_name(file), whole, identity=identity, source=source, parsed=True, **facts)
 
     def attempt(self, host: str, save: Callable[[str], None]) -> str:
-        """Call `save(host)`, and return why it failed; nothing if it did not. Errors of the store are raised."""
+        """Call `save(host)`, and return why it failed; empty on success. Errors of the store are raised.
+
+        A host that was unreachable is remembered, and not tried again.
+        """
         if host in self._unreachable:
             return self._unreachable[host]
         try:

@@ -20,13 +20,13 @@ class UncountedPackages:
     """Judges the packages of a store that were rebuilt without a count. `backups` may have counted ones to compare."""
 
     def __init__(self, backups: Iterable[Backup]) -> None:
-        entries = (entry for backup in backups for entry in _rebuilt_packages(backup).values())
+        entries = (entry for backup in backups for entry in _list_rebuilt_packages(backup).values())
         self._counted_sizes = {entry.facts["identity"]: entry.size for entry in entries if COUNT in entry.facts}
         self._verdicts: dict[str, bool | None] = {}
 
     def require_files(self, backup: Backup) -> list[str]:
         """Raise BackupError if a package of a backup is hollow. Return those that cannot be judged without a key."""
-        uncounted = {name: entry for name, entry in _rebuilt_packages(backup).items() if COUNT not in entry.facts}
+        uncounted = {name: entry for name, entry in _list_rebuilt_packages(backup).items() if COUNT not in entry.facts}
         for name, entry in uncounted.items():
             if entry.stored not in self._verdicts:  # backups share most of their files
                 self._verdicts[entry.stored] = self._is_hollow(backup, name)
@@ -36,6 +36,7 @@ class UncountedPackages:
         return [name for name, entry in uncounted.items() if self._verdicts[entry.stored] is None]
 
     def _is_hollow(self, backup: Backup, name: str) -> bool | None:
+        """Return whether a rebuilt package lacks its files, by its size or its header; None if that needs a key."""
         entry = backup.entry(name)
         if counted_size := self._counted_sizes.get(entry.facts["identity"]):
             # The same files give the same package, except that another zlib compresses them a little differently.
@@ -52,7 +53,7 @@ class UncountedPackages:
         return _has_lost_all_files(header, entry.facts["verify"])
 
 
-def _rebuilt_packages(backup: Backup) -> dict[str, Entry]:
+def _list_rebuilt_packages(backup: Backup) -> dict[str, Entry]:
     entries = {name: backup.entry(name) for name in backup.names(entry_name("packages/"))}
     return {name: entry for name, entry in entries.items() if "verify" in entry.facts}
 

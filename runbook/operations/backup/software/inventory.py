@@ -1,4 +1,4 @@
-"""The software of a host that a new host would need.
+"""List the software of a host that its replacement would need.
 
 Sources: rpm(8) of 4.11; `docker inspect` of 1.11.
 """
@@ -50,7 +50,7 @@ class PackageInUse:
 
     @classmethod
     def of(cls, build: PackageBuild) -> PackageInUse:
-        """Return what a backup notes of a package."""
+        """Return the fields of an installed build that a backup stores."""
         return cls(build.name, build.version, build.arch, build.digest, build.build_host == REBUILT)
 
     def __str__(self) -> str:
@@ -98,7 +98,7 @@ class UsedImage:
 
 @dataclass(frozen=True)
 class HostSoftware:
-    """What a host has.
+    """The packages, ZooKeeper and images of one host.
 
     needs: for the package of each role, and for `JAVA`: that package, followed by its dependencies.
     zookeeper: its version; `unknown` without a jar; empty if the host has none.
@@ -120,12 +120,12 @@ class HostSoftware:
         """Read a host. Raises StepFailed if rpm or the file system fails; for Docker see `failure`."""
         site = site.on(host)
         has_rpm = package_manager(facts) == "rpm"
-        software = _of_rpm(site, host, facts) if has_rpm else _without_rpm(site, host, facts)
+        software = _read_rpm_software(site, host, facts) if has_rpm else _read_non_rpm_software(site, host, facts)
         if "zookeeper" in host.roles and not in_container(facts, "zookeeper"):
-            software = _with_zookeeper(software, facts, site.zookeeper.home, has_rpm)
+            software = _add_zookeeper(software, facts, site.zookeeper.home, has_rpm)
         try:
             if "docker" in host.roles:
-                return replace(software, images=_images(facts, [image.tag for image in site.images.values()]))
+                return replace(software, images=_list_used_images(facts, [image.tag for image in site.images.values()]))
         except FactUnknown as error:
             if site.docker.package in software.needs or facts.value(ProgramPath("docker")) is not None:
                 return replace(software, failure=f"Docker does not answer: {error.cause}")
@@ -137,26 +137,27 @@ class HostSoftware:
         return frozenset().union(*self.needs.values())
 
 
-def _of_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
-    minimal = _with_dependencies(facts, _providers(facts, MINIMAL))
+def _read_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
+    """Return the RPM packages that a host's roles and Java need beyond a minimal system. Raises StepFailed."""
+    minimal = _add_dependencies(facts, _find_providers(facts, MINIMAL))
     if not minimal:
         raise StepFailed("rpm lists no package")
     names = packages_of(site, host)
-    installed = _providers(facts, names)
+    installed = _find_providers(facts, names)
     roots = {name: [build for build in installed if build.name == name] for name in names}
     lacks, unsavable, java = [], {}, ""
     if _needs_java(host, facts):
-        java, owners = _java(facts)
+        java, owners = _find_java(facts)
         roots[JAVA] = [owner for owner in owners if owner not in minimal][:1]
         if not owners:
             lacks.append(f"Java, which belongs to no package ({java or 'it is not in PATH'})")
     needs = {
-        key: tuple(map(PackageInUse.of, _with_dependencies(facts, builds, minimal)))
+        key: tuple(map(PackageInUse.of, _add_dependencies(facts, builds, minimal)))
         for key, builds in roots.items()
         if builds
     }
     for name in (name for name in names if name not in needs):
-        if daemon := unpackaged(facts, _units(site)[name]):
+        if daemon := unpackaged(facts, _map_packages_to_units(site)[name]):
             support, _ = daemon
             unsavable[f"package {name}"] = f"package {name}: {support.cause}"
         else:
@@ -164,14 +165,14 @@ def _of_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
     return HostSoftware(needs, lacks=tuple(lacks), has_java=bool(java), unsavable=unsavable)
 
 
-def _without_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
-    """Name the packages of a host, with their versions, for those who must install them again."""
+def _read_non_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
+    """Return the software of a host without RPM: every package is `unsavable`, named with its version if known."""
     unsavable = {}
     for name in packages_of(site, host):
         try:
             docker = installed_docker(facts, name) if name == site.docker.package else None
             package = " ".join(docker or (name, installed_as(facts, name, None))).strip()
-            daemons = (in_container(facts, unit) for unit in _units(site)[name] if unit not in DOCKER)
+            daemons = (in_container(facts, unit) for unit in _map_packages_to_units(site)[name] if unit not in DOCKER)
             if package == name and (daemon := next(filter(None, daemons), None)):
                 unsavable[f"package {name}"] = f"package {name}: it runs in the container {daemon.container.name}"
                 continue
@@ -183,7 +184,7 @@ def _without_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoft
     return HostSoftware({}, unsavable=unsavable)
 
 
-def _units(site: Site) -> dict[str, tuple[str, ...]]:
+def _map_packages_to_units(site: Site) -> dict[str, tuple[str, ...]]:
     return {site.mesos.package: MESOS, site.marathon.package: MARATHON, site.docker.package: DOCKER}
 
 
@@ -194,8 +195,9 @@ def _needs_java(host: HostParameters, facts: HostFacts) -> bool:
     return "marathon" in host.roles and not in_container(facts, "marathon")
 
 
-def _with_zookeeper(software: HostSoftware, facts: HostFacts, home: str, has_rpm: bool) -> HostSoftware:
-    version = _zookeeper(facts, home)
+def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str, has_rpm: bool) -> HostSoftware:
+    """Return a copy of `software` with the version of the ZooKeeper in `home`, or with why it cannot be saved."""
+    version = _read_zookeeper_version(facts, home)
     if version not in ("", "unknown"):
         return replace(software, zookeeper=version)
     if not has_rpm:  # Debian's package keeps the jars in /usr/share/java
@@ -211,7 +213,7 @@ def packages_of(site: Site, host: HostParameters) -> list[str]:
     return sorted({site.value(parameter) for role in host.roles if (parameter := ROLES[role].package)})
 
 
-def _providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuild]:
+def _find_providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuild]:
     """Return the installed packages that provide any of the capabilities, sorted."""
     # rpm itself provides `rpmlib(…)`, and cannot be asked for a condition in brackets.
     names = sorted({name for name in capabilities if not name.startswith(("rpmlib(", "("))})
@@ -220,33 +222,33 @@ def _providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuil
     return sorted(host.need(Providers(tuple(names))), key=lambda build: str(PackageInUse.of(build)))
 
 
-def _with_dependencies(
+def _add_dependencies(
     host: HostFacts, packages: list[PackageBuild], skipped: Collection[PackageBuild] = ()
 ) -> list[PackageBuild]:
     """Return the packages, followed by all that they require. The search does not pass through `skipped`."""
     known: list[PackageBuild] = []
     while packages:
         known += packages
-        providers = _providers(host, (name for package in packages for name in package.requires))
+        providers = _find_providers(host, (name for package in packages for name in package.requires))
         packages = [package for package in providers if package not in known and package not in skipped]
     return known
 
 
-def _java(host: HostFacts) -> tuple[str, list[PackageBuild]]:
+def _find_java(host: HostFacts) -> tuple[str, list[PackageBuild]]:
     """Return the real path of the `java` in PATH, or nothing; and the packages that may have brought a Java."""
     link = host.value(ProgramPath("java"))
     path = host.need(RealPath(link)) if link else ""
-    owners = _providers(host, [path or "/usr/bin/java"])
-    return path, owners or _providers(host, ["java-headless", "jre-headless", "jre"])
+    owners = _find_providers(host, [path or "/usr/bin/java"])
+    return path, owners or _find_providers(host, ["java-headless", "jre-headless", "jre"])
 
 
-def _zookeeper(host: HostFacts, home: str) -> str:
+def _read_zookeeper_version(host: HostFacts, home: str) -> str:
     if version := zookeeper_jar_version(host, home):
         return version
     return "unknown" if host.value(PathStatus(f"{home}/bin/zkServer.sh")) else ""
 
 
-def _images(host: HostFacts, tags: Collection[str]) -> frozenset[UsedImage]:
+def _list_used_images(host: HostFacts, tags: Collection[str]) -> frozenset[UsedImage]:
     """Return the images of the running containers, and those with these tags. Raises FactUnknown."""
     containers = running_containers(host)
     if containers is None:

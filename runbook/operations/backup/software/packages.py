@@ -119,7 +119,7 @@ def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse,
             emit_note(Note.detail(f"trying another source of packages: {reason}"))
 
     for artifact in hosts.site.artifacts.values():
-        if build := _build_in(artifact.file, artifact.sha256):
+        if build := _read_build_digest(artifact.file, artifact.sha256):
             with open_regular(artifact.file) as file:
                 try_source("artifacts", partial(add_original, build, file))
     for host in hosts:
@@ -128,7 +128,7 @@ def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse,
         _save_rebuilt(harvest, hosts.only(*holders[package][:ASKED]), package)
 
 
-def _build_in(path: Path, digest: str) -> str | None:
+def _read_build_digest(path: Path, digest: str) -> str | None:
     """Return the build of an RPM file on this machine; None if it is something else, missing, or has another digest."""
     try:
         with open_regular(path) as file:
@@ -174,10 +174,15 @@ def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: PackageInUse) -> None
     states = hosts.examine(partial(PackageState.read, package))
     changes = {host: len(state.changed) for host, state in states.items() if isinstance(state, PackageState)}
     least_changed_first = sorted(states, key=lambda host: changes.get(host, 0))
-    harvest.take(package.item, least_changed_first, lambda host: _rebuild(harvest, hosts, host, package, states[host]))
+    harvest.take(
+        package.item, least_changed_first, lambda host: _rebuild_from_host(harvest, hosts, host, package, states[host])
+    )
 
 
-def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: PackageInUse, state: PackageState | Unknown) -> None:
+def _rebuild_from_host(
+    harvest: Harvest, hosts: Hosts, host: str, package: PackageInUse, state: PackageState | Unknown
+) -> None:
+    """Add an RPM file built from the package's files on `host`, or reuse an equal one. Raises StepFailed."""
     place, hint = f"{host}: cannot rebuild {package}", "put its RPM file into /root of that host, and back up again"
     if isinstance(state, Unknown):
         raise StepFailed(f"{place}: {state}", hint)
@@ -195,7 +200,7 @@ def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: PackageInUse, s
         directory = harvest.writer.store.blobs.temporary
         # The file has no name, so nothing unencrypted stays if this process is killed.
         with writing(directory), tempfile.TemporaryFile(dir=directory) as scratch:
-            files = _count_files(files_in(stream, host), listed, place)
+            files = _require_listed_files(files_in(stream, host), listed, place)
             chunks = rebuild.package(str(package), files, scratch, OMITTED)
             whole = chain([next(chunks)], chunks)  # all files are read before the first chunk
             changes = list(map(str, state.changed))
@@ -205,7 +210,7 @@ def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: PackageInUse, s
         raise StepFailed(f"{place}: {error}", hint) from error
 
 
-def _count_files(
+def _require_listed_files(
     files: Iterable[tuple[str, int, IO[bytes]]], listed: Collection[str], place: str
 ) -> Iterator[tuple[str, int, IO[bytes]]]:
     """Yield the files. At their end, raise StepFailed if one of the `listed` paths was not among them."""

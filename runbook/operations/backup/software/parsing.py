@@ -35,13 +35,13 @@ def parsed(chunks: Iterable[bytes], parser: Parser, place: str) -> Iterator[byte
     """Yield the chunks while `parser` reads them. Raises StepFailed for a defect, and errors of `chunks`."""
     consumed: list[bytes] = []
 
-    def remembered() -> Iterator[bytes]:
+    def record_chunks() -> Iterator[bytes]:
         for chunk in chunks:
             consumed.append(chunk)
             yield chunk
 
     try:
-        for _ in parser(cast("IO[bytes]", _MeasuredFile(remembered()))):
+        for _ in parser(cast("IO[bytes]", _MeasuredFile(record_chunks()))):
             yield from consumed
             consumed.clear()
     except (ValueError, EOFError, tarfile.TarError, gzip.BadGzipFile, zlib.error) as error:
@@ -107,6 +107,7 @@ class _TarContents:
 
 
 def _parse_tar(file: IO[bytes]) -> Generator[None, None, _TarContents]:
+    """Read a tar archive, yield after each piece, and return its contents. Raises ValueError if it is cut off."""
     contents = _TarContents()
     source = _MeasuredFile(iter(partial(file.read, _CHUNK), b""))
     with tarfile.open(fileobj=source, mode="r|", bufsize=1 << 16) as archive:

@@ -30,14 +30,16 @@ class ClusterSoftware:
 
     def __init__(self, hosts: Mapping[str, HostSoftware]) -> None:
         self.hosts = hosts
-        builds = self._holders(lambda software: sorted(software.packages))
+        builds = self._group_hosts_by(lambda software: sorted(software.packages))
         most_common = {package.file: package for package in reversed(builds)}
         self.packages = {package: names for package, names in builds.items() if most_common[package.file] == package}
         self.other_builds = {package: names for package, names in builds.items() if package not in self.packages}
-        self.images: dict[UsedImage, list[str]] = self._holders(lambda software: sorted(software.images))
-        self.zookeeper = next(iter(self._holders(lambda software: filter(None, [software.zookeeper])).items()), None)
+        self.images: dict[UsedImage, list[str]] = self._group_hosts_by(lambda software: sorted(software.images))
+        self.zookeeper = next(
+            iter(self._group_hosts_by(lambda software: filter(None, [software.zookeeper])).items()), None
+        )
 
-    def _holders(self, things: Callable[[HostSoftware], Iterable[T]]) -> dict[T, list[str]]:
+    def _group_hosts_by(self, things: Callable[[HostSoftware], Iterable[T]]) -> dict[T, list[str]]:
         holders: dict[T, list[str]] = {}
         for name, software in self.hosts.items():
             for thing in things(software):
@@ -53,7 +55,7 @@ class ClusterSoftware:
     @property
     def java(self) -> tuple[str, ...]:
         """The files of the most common Java and its dependencies."""
-        javas = self._holders(lambda software: filter(None, [software.needs.get(JAVA)]))
+        javas = self._group_hosts_by(lambda software: filter(None, [software.needs.get(JAVA)]))
         return tuple(package.file for package in next(iter(javas), ()))
 
     @property
@@ -90,32 +92,32 @@ class SoftwarePart(Part):
     name = PART
 
     def preview(self) -> str:
-        cluster = self._examine()
-        text = _counted(len(cluster.packages), bool(cluster.zookeeper), len(cluster.images))
+        cluster = self._read_cluster_software()
+        text = _describe_counts(len(cluster.packages), bool(cluster.zookeeper), len(cluster.images))
         return f"{text}; cannot examine {first(list(cluster.unread), 3)}" if cluster.unread else text
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        cluster, harvest = self._examine(), Harvest(writer)
+        cluster, harvest = self._read_cluster_software(), Harvest(writer)
         save_packages(harvest, self.hosts, cluster.packages)
         if cluster.zookeeper:
             version, holders = cluster.zookeeper
             harvest.take(_ZOOKEEPER_ITEM, holders, partial(save_zookeeper, harvest, self.hosts, version=version))
         for image, holders in cluster.images.items():
             harvest.take(image.item, holders, partial(save_image, harvest, self.hosts, image=image))
-        lost = cluster.absent(_needed(self.site) & harvest.held_before)  # such as after a disk was replaced
+        lost = cluster.absent(_list_needed_items(self.site) & harvest.held_before)  # such as after a disk was replaced
         lacks = dict.fromkeys(lost, "found on no host; an earlier backup has it") | cluster.unread | harvest.lacks
-        contents = _contents(cluster, writer, lacks)
+        contents = _build_contents(cluster, writer, lacks)
         writer.add_json(entry_name(CONTENTS), msgspec.to_builtins(contents))
-        writer.uncovered += _uncovered(cluster)
-        text = _counted(len(contents.packages), bool(contents.zookeeper), len(contents.images))
+        writer.uncovered += _describe_uncovered(cluster)
+        text = _describe_counts(len(contents.packages), bool(contents.zookeeper), len(contents.images))
         rebuilt = [f"{package.name}-{package.version}" for package in contents.packages if package.rebuilt]
         if rebuilt:
             text += f"; rebuilt from installed files: {first(rebuilt, 5)}"
         summary = {"text": text, "rebuilt": rebuilt, "holds": sorted(cluster.items - lacks.keys()), "lacks": lacks}
         return {**summary, "unsavable": sorted(cluster.unsavable)} if cluster.unsavable else summary
 
-    def _examine(self) -> ClusterSoftware:
-        """Ask the hosts. Raises BackupError if nothing is known of any."""
+    def _read_cluster_software(self) -> ClusterSoftware:
+        """Return the software of all hosts. Raises BackupError if no host could be read."""
         cluster = ClusterSoftware(inventory.ask(self.hosts))
         if cluster.items == cluster.unread.keys():
             failures = [f"{host}: {reason}" for host, reason in cluster.unread.items()]
@@ -123,12 +125,12 @@ class SoftwarePart(Part):
         return cluster
 
 
-def _counted(packages: int, has_zookeeper: bool, images: int) -> str:
+def _describe_counts(packages: int, has_zookeeper: bool, images: int) -> str:
     zookeeper = ["ZooKeeper's directory"] if has_zookeeper else []
     return ", ".join([plural(packages, "package"), *zookeeper, plural(images, "image")])
 
 
-def _needed(site: Site) -> set[str]:
+def _list_needed_items(site: Site) -> set[str]:
     """Return the items that the roles of a site need."""
     items = {f"package {name}" for host in site.hosts for name in inventory.packages_of(site, host)}
     if site.having("zookeeper"):
@@ -138,7 +140,9 @@ def _needed(site: Site) -> set[str]:
     return items
 
 
-def _contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str, str]) -> SoftwareContents:
+def _build_contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str, str]) -> SoftwareContents:
+    """Return the index of the software that `writer` has saved, for a rollout that installs it."""
+
     def is_saved(file: str) -> bool:
         return entry_name(file) in writer.entries
 
@@ -160,7 +164,8 @@ def _contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str
     )
 
 
-def _uncovered(cluster: ClusterSoftware) -> list[str]:
+def _describe_uncovered(cluster: ClusterSoftware) -> list[str]:
+    """Describe the software that is not saved, such as other builds and versions, each with its hosts."""
     hosts = {f"another build of {package}": names for package, names in cluster.other_builds.items()}
     for name, software in cluster.hosts.items():
         texts = [*software.lacks, *software.unsavable.values()]

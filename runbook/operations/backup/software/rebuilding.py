@@ -72,15 +72,15 @@ class Rebuild:
                 if path not in left:
                     raise ValueError(f"{path} is not one of its files")
                 if any(fnmatchcase(path, pattern) for pattern in omitted):
-                    if self._digest([data := content.read()]) == self._digests[left[path]]:
+                    if self._hash_content([data := content.read()]) == self._digests[left[path]]:
                         self._write_file(payload, left.pop(path), size, [data])
                 else:
                     self._write_file(payload, left.pop(path), size, iter(partial(content.read, _CHUNK), b""))
             self._write_entry(payload, b"TRAILER!!!", (0, 0, 0, 0), 0, ())
         for index in left.values():
             self._flags[index] |= GHOST
-        header = self._new_header()
-        yield _lead(name) + self._signature(header, scratch) + header
+        header = self._update_header()
+        yield _build_lead(name) + self._build_signature(header, scratch) + header
         scratch.seek(0)
         yield from iter(partial(scratch.read, _CHUNK), b"")
 
@@ -90,13 +90,14 @@ class Rebuild:
         for index, mode in enumerate(self._modes):
             if not stat.S_ISREG(mode) and not self._flags[index] & GHOST:
                 status = index + 1, mode, self._times[index], devices[index]
-                self._write_entry(payload, self._name(index), status, len(links[index]), [links[index]])
+                self._write_entry(payload, self._encode_path(index), status, len(links[index]), [links[index]])
 
     def _write_file(self, payload: gzip.GzipFile, index: int, size: int, chunks: Iterable[bytes]) -> None:
+        """Write a regular file to the payload, and store its new size and digest. List it if it is an edited text."""
         status = index + 1, self._modes[index], self._times[index], 0
         rest = iter(chunks)
         start = next(rest, b"")
-        digest = self._write_entry(payload, self._name(index), status, size, chain([start], rest))
+        digest = self._write_entry(payload, self._encode_path(index), status, size, chain([start], rest))
         is_editable = self._flags[index] & CONFIG or b"\0" not in start  # such as a unit or a start script
         if digest != self._digests[index] and is_editable and self._paths[index] not in self.changed_settings:
             self.changed_settings.append(self._paths[index])
@@ -116,19 +117,20 @@ class Rebuild:
         inode, mode, time, device = status
         fields = inode, mode, 0, 0, 1, time, size, 0, 0, device >> 8, device & 0xFF, len(name) + 1, 0
         list(written([b"070701" + b"".join(b"%08x" % value for value in fields) + name + b"\0"]))
-        return self._digest(written(data))
+        return self._hash_content(written(data))
 
-    def _digest(self, chunks: Iterable[bytes]) -> bytes:
+    def _hash_content(self, chunks: Iterable[bytes]) -> bytes:
         algorithm, *_ = self._header.numbers(Tag.FILEDIGESTALGO) or [1]
         digest = hashlib.new(_DIGESTS[algorithm], usedforsecurity=False)
         for chunk in chunks:
             digest.update(chunk)
         return digest.hexdigest().encode()
 
-    def _name(self, index: int) -> bytes:
+    def _encode_path(self, index: int) -> bytes:
         return b"." + os.fsencode(self._paths[index])
 
-    def _new_header(self) -> bytes:
+    def _update_header(self) -> bytes:
+        """Update the header for the new payload, mark it as rebuilt, and return it serialized."""
         header = self._header
         if self._paths:
             header.set_numbers(Tag.FILESIZES, self._sizes)
@@ -144,8 +146,8 @@ class Rebuild:
             header.values.pop(tag, None)
         return header.serialize()
 
-    def _signature(self, header: bytes, payload: IO[bytes]) -> bytes:
-        """Return the sizes and digests that rpm checks. The vendor's signature does not fit the new header."""
+    def _build_signature(self, header: bytes, payload: IO[bytes]) -> bytes:
+        """Return a signature header with the sizes and digests that rpm checks. The vendor's no longer fits."""
         whole = hashlib.md5(header, usedforsecurity=False)
         payload.seek(0)
         for chunk in iter(partial(payload.read, _CHUNK), b""):
@@ -178,6 +180,6 @@ def build_of(header: bytes) -> str:
     return hashlib.sha1(header, usedforsecurity=False).hexdigest()
 
 
-def _lead(name: str) -> bytes:
+def _build_lead(name: str) -> bytes:
     """Return the first bytes of a binary package for Linux in format 3.0, whose signature is a header."""
     return struct.pack(">4sBBhh66shh16x", b"\xed\xab\xee\xdb", 3, 0, 0, 1, name.encode()[:65], 1, 5)

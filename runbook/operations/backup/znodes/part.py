@@ -80,12 +80,12 @@ class MarathonZnodes(RestorablePart):
         return bool(self.site.having("marathon"))
 
     @contextmanager
-    def _tree(self) -> Iterator[ZnodeTree]:
+    def _open_tree(self) -> Iterator[ZnodeTree]:
         with session_of(self.site) as zookeeper:
             yield ZnodeTree(zookeeper, self.site.marathon.zk_path, ELECTIONS)
 
     def preview(self) -> str:
-        with self._tree() as tree:
+        with self._open_tree() as tree:
             if not tree.zookeeper.exists(tree.root):
                 return f"{tree.root} does not exist"
             return f"the znodes below {tree.root}"
@@ -93,15 +93,15 @@ class MarathonZnodes(RestorablePart):
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         def steady(znodes: Iterable[SavedZnode]) -> Iterator[SavedZnode]:
             yield from znodes
-            if not (outcome := self._no_deployment()).holds:
+            if not (outcome := self._check_no_deployment()).holds:
                 raise TreeChanged(outcome.text)
 
         for _ in range(ATTEMPTS):
-            if not (outcome := wait_for("no deployment runs", self._no_deployment, DEPLOYMENTS)).holds:
+            if not (outcome := wait_for("no deployment runs", self._check_no_deployment, DEPLOYMENTS)).holds:
                 raise BackupError(outcome.text, outcome.hint)
             summary = StateSummary()
             try:
-                with self._tree() as tree:
+                with self._open_tree() as tree:
                     writer.add(ENTRY, summary.lines(steady(tree.read())))
             except TreeChanged as error:
                 reason = error.message
@@ -118,7 +118,8 @@ class MarathonZnodes(RestorablePart):
         hint = "suspend apps whose tasks keep failing, or stop all instances of Marathon, and back up again"
         raise BackupError(f"no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
 
-    def _no_deployment(self) -> CheckOutcome:
+    def _check_no_deployment(self) -> CheckOutcome:
+        """Check that Marathon is stopped, or runs no deployment."""
         ports = {host.address: self.site.on(host).marathon.api_port for host in self.site.having("marathon")}
         if all(listening(address, port) is Presence.ABSENT for address, port in ports.items()):
             return CheckOutcome(True, "Marathon is stopped")
@@ -130,7 +131,7 @@ class MarathonZnodes(RestorablePart):
         return CheckOutcome(not names, f"Marathon is deploying {first(names, 5) or 'nothing'}", hint=hint)
 
     def prove(self, backup: Backup) -> CheckOutcome:
-        """Try the host of one member after the other, until one can run the scratch server."""
+        """Prove the znodes on the first ZooKeeper host that can run a scratch server. Raises StepFailed if none can."""
         failures = []
         for host in self.site.having("zookeeper"):
             try:
@@ -141,6 +142,7 @@ class MarathonZnodes(RestorablePart):
         raise StepFailed("; ".join(error.message for error in failures) or "the site has no ZooKeeper", hint)
 
     def _prove_on(self, host: HostParameters, backup: Backup) -> CheckOutcome:
+        """Load the saved znodes into a scratch ZooKeeper on `host`, and check that they read back unchanged."""
         with scratch_zookeeper(self.hosts, host) as zookeeper:
             tree = ZnodeTree(zookeeper, "/proof")
             try:
@@ -154,11 +156,11 @@ class MarathonZnodes(RestorablePart):
         return CheckOutcome(equal, text, hint="make a new backup", final=True)
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
-        return self._differences(backup, self._current())
+        return self._list_differences(backup, self._read_current_state())
 
-    def _current(self) -> StateSummary | None:
+    def _read_current_state(self) -> StateSummary | None:
         """Return the state in ZooKeeper; None if ACLs keep this machine from reading all of it."""
-        with self._tree() as tree:
+        with self._open_tree() as tree:
             try:
                 return StateSummary.of(tree.read())
             except (HiddenAcl, NoAuthError):
@@ -166,9 +168,10 @@ class MarathonZnodes(RestorablePart):
             except TreeChanged as error:
                 raise BackupError(error.message, "stop all instances of Marathon first") from error
 
-    def _differences(self, backup: Backup, current: StateSummary | None) -> tuple[Difference, ...]:
+    def _list_differences(self, backup: Backup, current: StateSummary | None) -> tuple[Difference, ...]:
+        """Return the row that replaces the znodes; or, if they equal the backup, the rows for leftover start blocks."""
         if _is_restored(backup, current):
-            return tuple(self._blocks())
+            return tuple(self._find_start_blocks())
         summary = f"replace {current or 'znodes that cannot be read'} by {backup.manifest.parts[self.name]['text']}"
         if current is None:
             return (Difference("zookeeper", ITEM, summary, unreadable=True),)
@@ -176,8 +179,8 @@ class MarathonZnodes(RestorablePart):
         diff = before_after({"SHA-256": (current.sha256, backup.entry(ENTRY).sha256)})
         return (Difference("zookeeper", ITEM, summary, diff, overwrites=current.count > 0),)
 
-    def _blocks(self) -> Iterator[Difference]:
-        """Yield the hosts on which an interrupted restore may still block Marathon."""
+    def _find_start_blocks(self) -> Iterator[Difference]:
+        """Yield a row for each host on which an interrupted restore may still block Marathon's start."""
         for name, drop_in in self.hosts.having("marathon").ask(FileText(DROP_IN)).items():
             block = partial(Difference, name, "start of marathon", overwrites=False)
             if isinstance(drop_in, Unknown):
@@ -189,8 +192,8 @@ class MarathonZnodes(RestorablePart):
         return () if state_is_whole(self.site).holds else (ITEM,)
 
     def plan(self, backup: Backup) -> RestorePlan:
-        current = self._current()
-        differences = self._differences(backup, current)
+        current = self._read_current_state()
+        differences = self._list_differences(backup, current)
         if _is_restored(backup, current):
             return RestorePlan(differences)
         saved = StateSummary.of(parsed(backup.chunks(ENTRY)))
@@ -220,8 +223,8 @@ class MarathonZnodes(RestorablePart):
         if unlisted := [host.name for host in self.site.having("mesos_slave") if host.name not in hosts.values()]:
             question += f", and any such task on {', '.join(unlisted)}, whose tasks the leading master does not know"
         note = "the start of Marathon is blocked until this restore has succeeded; then start it with chapter 4"
-        unblockable = self._unblockable()
-        if without_unit := [name for name in self._without_unit() if name not in unblockable]:
+        unblockable = self._list_unblockable_hosts()
+        if without_unit := [name for name in self._list_hosts_without_unit() if name not in unblockable]:
             note = "only marathon.service is blocked until this restore has succeeded; start Marathon only then"
             question += (
                 f". Only marathon.service is blocked, which is not enabled on {', '.join(without_unit)}: if anything "
@@ -239,10 +242,14 @@ class MarathonZnodes(RestorablePart):
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         if not _replaces_state(plan):
             return ()
-        return [self._stopped(), Precondition("ZooKeeper accepts the znodes", partial(self._is_accepted, backup))]
+        return [
+            self._build_stopped_precondition(),
+            Precondition("ZooKeeper accepts the znodes", partial(self._check_writable, backup)),
+        ]
 
-    def _is_accepted(self, backup: Backup) -> CheckOutcome:
-        with self._tree() as tree:
+    def _check_writable(self, backup: Backup) -> CheckOutcome:
+        """Check that no ACL and no size limit of ZooKeeper would stop the restore halfway."""
+        with self._open_tree() as tree:
             if path := tree.locked(digests_of(self.site)):
                 hint = (
                     "set marathon.zk_digest; or open the ACL as the owner of the znodes. Do not delete them: they hold "
@@ -254,11 +261,12 @@ class MarathonZnodes(RestorablePart):
                 return CheckOutcome(False, f"a saved znode of {size(length)} is too large", hint=hint, final=True)
         return CheckOutcome(True, "no ACL and no size is in the way")
 
-    def _stopped(self) -> Precondition:
+    def _build_stopped_precondition(self) -> Precondition:
         # The session of an instance that was killed lasts up to 40 s.
-        return Precondition("all instances of Marathon are stopped", self._is_stopped, 45.0)
+        return Precondition("all instances of Marathon are stopped", self._check_stopped, 45.0)
 
-    def _is_stopped(self) -> CheckOutcome:
+    def _check_stopped(self) -> CheckOutcome:
+        """Check that no Marathon runs as a unit, container or process, and that none is in the leader election."""
         units = self.hosts.having("marathon").ask(Unit("marathon"))
         for name, unit in units.items():
             if isinstance(unit, Unknown):
@@ -270,7 +278,7 @@ class MarathonZnodes(RestorablePart):
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
         if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:
             return CheckOutcome(False, f"marathon is not stopped on {', '.join(running)}", hint=hint, final=True)
-        for name, process in self.hosts.having("marathon").examine(self._outside_unit).items():
+        for name, process in self.hosts.having("marathon").examine(self._describe_stray_instance).items():
             if isinstance(process, Unknown):
                 text = f"the state on {name} is unknown: {process.cause}"
                 return CheckOutcome(False, text, hint="check the host, then restore again", final=True)
@@ -280,7 +288,7 @@ class MarathonZnodes(RestorablePart):
                     "running. Then restore again, and start it only after the restore has succeeded"
                 )
                 return CheckOutcome(False, f"{name}: {process}, which the runbook does not stop", hint=hint, final=True)
-        with self._tree() as tree:
+        with self._open_tree() as tree:
             members = [
                 data for name in ELECTIONS for data in read_children(tree.zookeeper, f"{tree.root}/{name}").values()
             ]
@@ -289,7 +297,7 @@ class MarathonZnodes(RestorablePart):
             return CheckOutcome(False, f"still in the election: {names}", hint="stop these instances")
         return CheckOutcome(True, f"stopped on {', '.join(units)}, and no instance is in the election")
 
-    def _outside_unit(self, host: HostFacts) -> str:
+    def _describe_stray_instance(self, host: HostFacts) -> str:
         """Describe an instance that runs although its unit is stopped; empty if there is none."""
         container = daemon_containers(self.site, host, ["marathon"]).get("marathon")
         if container and not container.is_stopped:
@@ -302,7 +310,7 @@ class MarathonZnodes(RestorablePart):
         processes = own_processes(host, "marathon")
         return f"marathon runs as process {processes[0].pid}" if processes else ""
 
-    def _unblockable(self) -> list[str]:
+    def _list_unblockable_hosts(self) -> list[str]:
         """Return the hosts on which no drop-in keeps Marathon from starting: it has a container, or no systemd."""
 
         def is_unblockable(host: HostFacts) -> bool:
@@ -312,7 +320,7 @@ class MarathonZnodes(RestorablePart):
             name for name, answer in self.hosts.having("marathon").examine(is_unblockable).items() if answer is True
         ]
 
-    def _without_unit(self) -> list[str]:
+    def _list_hosts_without_unit(self) -> list[str]:
         """Return the hosts on which marathon.service is not enabled: they are new, or start Marathon otherwise."""
         units = self.hosts.having("marathon").ask(Unit("marathon"))
         return [
@@ -320,31 +328,33 @@ class MarathonZnodes(RestorablePart):
         ]
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
-        unblockable = self._unblockable()
+        unblockable = self._list_unblockable_hosts()
         hosts = self.hosts.only(*(host.name for host in self.site.having("marathon") if host.name not in unblockable))
         if _replaces_state(plan):
-            self._block(hosts)
-            with self._tree() as tree:
+            self._block_start(hosts)
+            with self._open_tree() as tree:
                 tree.overwrite(parsed(backup.chunks(ENTRY)), UNFINISHED)
-            if not _is_restored(backup, self._current()):
+            if not _is_restored(backup, self._read_current_state()):
                 message = "the znodes differ from the backup after they were written; Marathon stays blocked"
                 raise StepFailed(message, "find out what else changes them, and restore again")
         else:
             hosts = hosts.only(*(difference.host for difference in plan.feasible))
-        _allow(hosts)
+        _allow_start(hosts)
 
-    def _block(self, hosts: Hosts) -> None:
-        """Keep all instances from starting. If that fails while the state is whole, take it back."""
+    def _block_start(self, hosts: Hosts) -> None:
+        """Block Marathon's start on `hosts`, and check that it is stopped. On failure, unblock it if its state is
+        whole.
+        """
         try:
             hosts.despite_read_only().apply([BlockStartForRestore()], name="block the start of Marathon")
-            require([self._stopped()])  # one may have started just before
+            require([self._build_stopped_precondition()])  # one may have started just before
         except (ApplyFailed, CheckFailed):
             if state_is_whole(self.site).holds:
-                _allow(hosts)
+                _allow_start(hosts)
             raise
 
 
-def _allow(hosts: Hosts) -> None:
+def _allow_start(hosts: Hosts) -> None:
     hosts.despite_read_only().apply([AllowStartAfterRestore()], name="allow the start of Marathon")
 
 

@@ -35,7 +35,7 @@ class ZnodePipeline:
 
     def __init__(self, client: KazooClient, member: tuple[str, int]) -> None:
         self._name = f"{member[0]}:{member[1]}"
-        with self._transferring():
+        with self._convert_socket_errors():
             self._socket = client.handler.create_connection(member)
         self._socket.settimeout(SILENCE)
         self._file = self._socket.makefile("rb", _PIECE)
@@ -68,12 +68,12 @@ class ZnodePipeline:
         self._count += len(requests)
         pending = bytearray()
         for number, request in zip(numbers, requests, strict=True):
-            pending += _framed(number, request)
+            pending += _frame_request(number, request)
             if len(pending) >= _PIECE or number == self._count:  # SILENCE limits each call as a whole
                 self._send(bytes(pending))
                 pending.clear()
         for number, request in zip(numbers, requests, strict=True):
-            yield request.deserialize(self._answer(number), _ANSWER.size)
+            yield request.deserialize(self._receive_answer(number), _ANSWER.size)
 
     def ask_all(self, *requests: Any) -> list[Any]:
         """Like `ask`, but return all answers."""
@@ -89,31 +89,34 @@ class ZnodePipeline:
     def close(self) -> None:
         with self._socket, self._file, suppress(OSError):  # otherwise the session expires; it owns no znode
             self._socket.settimeout(0)
-            self._socket.send(_framed(self._count + 1, CloseInstance))
+            self._socket.send(_frame_request(self._count + 1, CloseInstance))
 
     def _log_in(self, client: KazooClient) -> None:
+        """Open the session on the connection, authenticate with the client's identities, and set the ping interval."""
         request = Connect(0, 0, int(SESSION * 1000), 0, bytes(16), False).serialize()
         self._send(len(request).to_bytes(4) + request)
-        granted, _ = Connect.deserialize(self._message(), 0)
+        granted, _ = Connect.deserialize(self._read_message(), 0)
         self._ping_interval = granted.time_out / 1000 / 3
         for scheme, credentials in client.auth_data:
-            self._send(_framed(_AUTH, Auth(0, scheme, credentials)))
-            self._answer(_AUTH)
+            self._send(_frame_request(_AUTH, Auth(0, scheme, credentials)))
+            self._receive_answer(_AUTH)
 
-    def _answer(self, number: int) -> bytes:
+    def _receive_answer(self, number: int) -> bytes:
+        """Return the answer to request `number`, and send a ping if one is due. Raises kazoo's error for its code."""
         if time.monotonic() - self._sent > self._ping_interval:  # only requests keep a session alive, not answers
-            self._send(_framed(_PING, PingInstance))
+            self._send(_frame_request(_PING, PingInstance))
         answered = _PING
         while answered == _PING:
-            answered, _, error = _ANSWER.unpack_from(message := self._message())
+            answered, _, error = _ANSWER.unpack_from(message := self._read_message())
         if answered != number:
             raise ConnectionLoss(f"{self._name} answered request {answered} instead of {number}")
         if error:  # later versions have codes for which kazoo raises RuntimeError, such as that of a throttled request
             raise EXCEPTIONS[error]() if error in EXCEPTIONS else ZookeeperError(f"{self._name}: error code {error}")
         return message
 
-    def _message(self) -> bytes:
-        try:  # not `_transferring`, which would take longer than the rest
+    def _read_message(self) -> bytes:
+        """Read and return one length-prefixed message. Raises ConnectionLoss."""
+        try:  # not `_convert_socket_errors`, which would take longer than the rest
             length = int.from_bytes(self._file.read(4))
             message: bytes = self._file.read(min(length, _LARGEST))
         except OSError as error:
@@ -123,18 +126,18 @@ class ZnodePipeline:
         return message
 
     def _send(self, data: bytes) -> None:
-        with self._transferring():
+        with self._convert_socket_errors():
             self._socket.sendall(data)
         self._sent = time.monotonic()
 
     @contextmanager
-    def _transferring(self) -> Iterator[None]:
+    def _convert_socket_errors(self) -> Iterator[None]:
         try:
             yield
         except OSError as error:
             raise ConnectionLoss(f"{self._name}: {error}") from error
 
 
-def _framed(number: int, request: Any) -> bytes:
+def _frame_request(number: int, request: Any) -> bytes:
     body: bytes = request.serialize()
     return _REQUEST.pack(8 + len(body), number, request.type) + body

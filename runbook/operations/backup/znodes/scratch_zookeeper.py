@@ -82,30 +82,31 @@ cat >/dev/null
 
 def server_script(site: Site, member: ProcessDetails, port: int) -> str:
     """Return the sh text that runs the server until its standard input ends (`streams.serving`)."""
-    java = _java(member.program.removesuffix(" (deleted)"), member)
+    java = _build_java_command(member.program.removesuffix(" (deleted)"), member)
     return process.functions(site) + _SERVER.format(owner=quote(member.user), java=java, port=port)
 
 
 def container_script(member: DaemonContainer, port: int) -> str:
-    """Like `server_script`, for a member that runs in a container. Only its read-only mounts are shared."""
+    """Return the sh text that runs the server from a member's image, with its read-only mounts, until stdin ends."""
     assert member.details is not None
     assert member.process is not None
     shared = {
         inner: outer for inner, outer in member.details.mounts.items() if outer not in member.details.writable_paths
     }
     mounts = " ".join(f"-v {quote(f'{outer}:{inner}:ro')}" for inner, outer in shared.items())
-    java = _java(member.process.arguments[0], member.process)
+    java = _build_java_command(member.process.arguments[0], member.process)
     return _CONTAINER.format(port=port, mounts=mounts, image=quote(member.details.image_id), java=java)
 
 
-def _java(program: str, member: ProcessDetails) -> str:
+def _build_java_command(program: str, member: ProcessDetails) -> str:
     classes = [value for option, value in pairwise(member.arguments) if option in ("-cp", "-classpath")]
     limits = [word for word in member.arguments if word.startswith("-Djute.maxbuffer=")]
     class_path = classes[-1] if classes else (member.variables or {}).get("CLASSPATH", "")
     return " ".join(map(quote, [program, "-cp", class_path, *limits[-1:]]))
 
 
-def _script(hosts: Hosts, host: HostParameters, port: int) -> str:
+def _choose_server_script(hosts: Hosts, host: HostParameters, port: int) -> str:
+    """Return the script for a scratch server beside the host's member. Raises StepFailed if no member runs there."""
     facts = hosts.reading(host.name)
     if members := HostMember(hosts.site, facts).candidates:
         return server_script(hosts.site.on(host), members[0], port)
@@ -126,8 +127,11 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
     port, label = random.choice(PORTS), "a scratch ZooKeeper"
     connect = partial(routes.open_on_loopback, host, port)
     session = hosts.session(host.name)
-    with serving(session, _script(hosts, host, port), label), writing_to(session, ["/var/tmp", DOCKER_ROOT]):
-        if not poll(partial(_serves, host, port), seconds=START):
+    with (
+        serving(session, _choose_server_script(hosts, host, port), label),
+        writing_to(session, ["/var/tmp", DOCKER_ROOT]),
+    ):
+        if not poll(partial(_is_serving, host, port), seconds=START):
             raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
         identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}
         client = KazooClient(
@@ -145,7 +149,7 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
             client.close()
 
 
-def _serves(host: HostParameters, port: int) -> bool:
+def _is_serving(host: HostParameters, port: int) -> bool:
     """Return whether the server is ready. It listens earlier, and may never answer a session that comes in between.
 
     Raises the error with which SSH refuses to forward, which kazoo would hide, and StepFailed if the server has exited.

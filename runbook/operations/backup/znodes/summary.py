@@ -1,4 +1,4 @@
-"""What Marathon's znodes contain: the framework id, any workload, and the mark of an unfinished restore."""
+"""Summarize Marathon's znodes: the framework id, any workload, and the marker of an unfinished restore."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _TASK_ID = re.compile(rb'"taskId":"([^"]+)"')
 
 @dataclass
 class StateSummary:
-    """What the znodes that have passed through `lines` contain."""
+    """A summary of the znodes that `lines` has read."""
 
     count: int = 0
     framework: str | None = None
@@ -39,6 +39,7 @@ class StateSummary:
         return summary
 
     def lines(self, znodes: Iterable[SavedZnode]) -> Iterator[bytes]:
+        """Yield each znode as a line of the backup, and add it to this summary. `sha256` is set at the end."""
         digest = hashlib.sha256()
         for znode in znodes:
             self.count += 1

@@ -93,13 +93,13 @@ class ZnodeTree:
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             pipeline.ask_all(Sync(self.root))  # the member may lag behind its leader
             try:
-                for path, stat, (data, acl) in self._walk(pipeline, _contents, "read"):
-                    first.update(_version(path, stat))
+                for path, stat, (data, acl) in self._walk(pipeline, _fetch_contents, "read"):
+                    first.update(_encode_version(path, stat))
                     if not stat.ephemeralOwner:
                         _require_visible(self.root + path, acl)
                         yield SavedZnode(path, data, tuple((item.perms, *item.id) for item in acl))
-                for path, stat, _ in self._walk(pipeline, _stats, "check"):
-                    second.update(_version(path, stat))
+                for path, stat, _ in self._walk(pipeline, _fetch_stats, "check"):
+                    second.update(_encode_version(path, stat))
             except NoNodeError:
                 raise changed from None
         if first.digest() != second.digest():
@@ -110,24 +110,26 @@ class ZnodeTree:
         znodes = iter(znodes)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             for root in islice(znodes, 1):
-                _ensure(pipeline, self.root)
+                _create_missing_path(pipeline, self.root)
                 pipeline.ask_all(
-                    SetData(self.root, root.data, _ANY_VERSION), SetACL(self.root, _acl(root), _ANY_VERSION)
+                    SetData(self.root, root.data, _ANY_VERSION), SetACL(self.root, _build_acl(root), _ANY_VERSION)
                 )
-            _change(pipeline, (Create(self.root + znode.path, znode.data, _acl(znode), 0) for znode in znodes))
+            _send_in_batches(
+                pipeline, (Create(self.root + znode.path, znode.data, _build_acl(znode), 0) for znode in znodes)
+            )
 
     def clear(self) -> None:
         """Delete everything below the root."""
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             pipeline.ask_all(Sync(self.root))
-            paths = [path for path, _, _ in self._walk(pipeline, _stats, "list") if path]
-            _change(pipeline, (Delete(self.root + path, _ANY_VERSION) for path in reversed(paths)))
+            paths = [path for path, _, _ in self._walk(pipeline, _fetch_stats, "list") if path]
+            _send_in_batches(pipeline, (Delete(self.root + path, _ANY_VERSION) for path in reversed(paths)))
 
     def overwrite(self, znodes: Iterable[SavedZnode], mark: str) -> None:
-        """`clear` and `write`. From before the first change until after the last, the root has the child `mark`."""
+        """Replace the tree with `znodes`. The root has the child `mark` until the last change is made."""
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             pipeline.ask_all(Sync(self.root))
-            _ensure(pipeline, f"{self.root}/{mark}")
+            _create_missing_path(pipeline, f"{self.root}/{mark}")
         ZnodeTree(self.zookeeper, self.root, (*self.left_out, mark)).clear()
         self.write(znodes)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
@@ -135,18 +137,18 @@ class ZnodeTree:
 
     def locked(self, digests: Iterable[Secret]) -> str | None:
         """Return the znode whose ACL would end `overwrite` halfway, for a session with these digests; None if none."""
-        own = _identities(digests)
+        own = _list_identities(digests)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             try:
                 parents = [
-                    path for path, stat, _ in self._walk(pipeline, _stats, "list") if stat.numChildren or not path
+                    path for path, stat, _ in self._walk(pipeline, _fetch_stats, "list") if stat.numChildren or not path
                 ]
                 for start in range(0, len(parents), BATCH):
                     batch = parents[start : start + BATCH]
                     answers = pipeline.ask_all(*(GetACL(self.root + path) for path in batch))
                     for path, (acl, _) in zip(batch, answers, strict=True):
                         needed = Permissions.DELETE if path else Permissions.ALL
-                        if not _grants([(item.perms, *item.id) for item in acl], own, needed):
+                        if not _may_grant([(item.perms, *item.id) for item in acl], own, needed):
                             return self.root + path
             except NoAuthError:
                 return f"a znode in {self.root}"
@@ -157,7 +159,7 @@ class ZnodeTree:
 
         A member closes the connection at a request above its `jute.maxbuffer`, also at one that only reads.
         """
-        requests = (Create(self.root + znode.path, znode.data, _acl(znode), 0) for znode in znodes)
+        requests = (Create(self.root + znode.path, znode.data, _build_acl(znode), 0) for znode in znodes)
         largest = max((len(request.serialize()) for request in requests), default=0)
         if largest > _USUAL_REQUEST:
             with ZnodePipeline.beside(self.zookeeper) as pipeline:
@@ -172,7 +174,7 @@ class ZnodeTree:
         left, count = [("", [""])] if pipeline.exists(self.root) else [], 0  # a prefix, and the names after it
         while left:
             room, parents = BATCH, []
-            while batch := list(islice(_popped(left), room)):
+            while batch := list(islice(_pop_paths(left), room)):
                 answers = ask(pipeline, [self.root + path for path in batch])
                 for path, (stat, content) in zip(batch, answers, strict=True):
                     room -= not stat.ephemeralOwner  # the order must be that of a restored tree, which has none
@@ -191,33 +193,33 @@ def require_writable(znodes: Iterable[SavedZnode], digests: Iterable[Secret]) ->
 
     `write` would fail below it, and could not be repeated.
     """
-    own = _identities(digests)
+    own = _list_identities(digests)
     closed = set()
     for znode in znodes:
         if (parent := znode.path.rpartition("/")[0]) in closed:
             message = f"the saved ACL of {parent or 'the root znode'} would deny this machine access"
             raise BackupError(message, "set marathon.zk_digest as it was at the backup, or use a later backup")
-        if not _grants(znode.acl, own, _OF_PARENTS):
+        if not _may_grant(znode.acl, own, _OF_PARENTS):
             closed.add(znode.path)
 
 
-def _identities(digests: Iterable[Secret]) -> set[str]:
+def _list_identities(digests: Iterable[Secret]) -> set[str]:
     return {"anyone", *(make_digest_acl_credential(*digest.reveal().partition(":")[::2]) for digest in digests)}
 
 
-def _grants(acl: Iterable[tuple[int, str, str]], own: Collection[str], needed: int) -> bool:
+def _may_grant(acl: Iterable[tuple[int, str, str]], own: Collection[str], needed: int) -> bool:
     """Return whether an ACL may give these identities the permissions. Only the server can judge other schemes."""
     granted = (bits for bits, scheme, name in acl if name in own or scheme not in ("world", "digest"))
     return reduce(or_, granted, 0) & needed == needed
 
 
-def _ensure(pipeline: ZnodePipeline, path: str) -> None:
+def _create_missing_path(pipeline: ZnodePipeline, path: str) -> None:
     for part in accumulate(f"/{name}" for name in path.split("/")[1:]):
         if not pipeline.exists(part):
             pipeline.ask_all(Create(part, b"", OPEN_ACL_UNSAFE, 0))
 
 
-def _popped(stack: list[tuple[str, list[str]]]) -> Iterator[str]:
+def _pop_paths(stack: list[tuple[str, list[str]]]) -> Iterator[str]:
     while stack:
         prefix, names = stack[-1]
         if names:
@@ -226,17 +228,17 @@ def _popped(stack: list[tuple[str, list[str]]]) -> Iterator[str]:
             stack.pop()
 
 
-def _contents(pipeline: ZnodePipeline, paths: list[str]) -> Iterator[tuple[ZnodeStat, Any]]:
+def _fetch_contents(pipeline: ZnodePipeline, paths: list[str]) -> Iterator[tuple[ZnodeStat, Any]]:
     answers = pipeline.ask([request for path in paths for request in (GetData(path, None), GetACL(path))])
     for data, stat in answers:
         yield stat, (data, next(answers)[0])  # the earlier stat, so that it covers both
 
 
-def _stats(pipeline: ZnodePipeline, paths: list[str]) -> Iterator[tuple[ZnodeStat, Any]]:
+def _fetch_stats(pipeline: ZnodePipeline, paths: list[str]) -> Iterator[tuple[ZnodeStat, Any]]:
     return ((stat, None) for stat in pipeline.ask([Exists(path, None) for path in paths]))
 
 
-def _version(path: str, stat: ZnodeStat) -> bytes:
+def _encode_version(path: str, stat: ZnodeStat) -> bytes:
     return f"{path} {stat.czxid} {stat.mzxid} {stat.pzxid} {stat.aversion}\n".encode()
 
 
@@ -249,11 +251,11 @@ def _require_visible(path: str, acl: Iterable[ACL]) -> None:
         raise HiddenAcl(f"{path}: its ACL is hidden from this session", "set marathon.zk_digest")
 
 
-def _acl(znode: SavedZnode) -> list[ACL]:
+def _build_acl(znode: SavedZnode) -> list[ACL]:
     return [ACL(permissions, Id(scheme, name)) for permissions, scheme, name in znode.acl]
 
 
-def _change(pipeline: ZnodePipeline, requests: Iterator[Any]) -> None:
+def _send_in_batches(pipeline: ZnodePipeline, requests: Iterator[Any]) -> None:
     count = 0
     while answers := pipeline.ask_all(*islice(requests, BATCH)):
         count += len(answers)

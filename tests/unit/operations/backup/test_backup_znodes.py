@@ -174,7 +174,7 @@ def test_a_deployment_during_each_walk_fails_the_part(
     zookeeper: KazooClient, part: MarathonZnodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = iter([True, False] * znodes.ATTEMPTS)
-    monkeypatch.setattr(part, "_no_deployment", lambda: CheckOutcome(next(answers), "Marathon is deploying /web"))
+    monkeypatch.setattr(part, "_check_no_deployment", lambda: CheckOutcome(next(answers), "Marathon is deploying /web"))
     with pytest.raises(BackupError, match="no consistent copy in 5 attempts: Marathon is deploying /web"):
         saved(part, tmp_path)
 
@@ -311,7 +311,7 @@ def test_a_deployment_without_apps_counts(part: MarathonZnodes, monkeypatch: pyt
     marathon = SimpleNamespace(deployments=lambda: [{"id": "d1", "affectedApps": [], "affectedPods": ["/pod"]}])
     monkeypatch.setattr(znodes, "listening", lambda *_: Presence.PRESENT)
     monkeypatch.setattr(znodes.Marathon, "of", lambda site: nullcontext(marathon))
-    outcome = part._no_deployment()
+    outcome = part._check_no_deployment()
     assert (outcome.holds, outcome.text) == (False, "Marathon is deploying d1")
 
 

@@ -308,14 +308,14 @@ def test_a_drill_is_refused_while_the_unit_of_its_daemon_is_unknown(on: Callable
     ],
 )
 def test_znodes_are_not_restored_while_marathon_runs(on: Callable[..., Hosts], host: ModelHost, cause: str) -> None:
-    outcome = MarathonZnodes(on(host), BackupSelection())._is_stopped()
+    outcome = MarathonZnodes(on(host), BackupSelection())._check_stopped()
     assert (outcome.holds, cause in outcome.text, "docker stop" in outcome.hint) == (False, True, True)
 
 
 def test_a_restore_promises_a_block_only_where_the_unit_starts_marathon(on: Callable[..., Hosts]) -> None:
     def starters(host: ModelHost) -> tuple[list[str], list[str]]:
         part = MarathonZnodes(on(host), BackupSelection())
-        return part._unblockable(), part._without_unit()
+        return part._list_unblockable_hosts(), part._list_hosts_without_unit()
 
     assert starters(running_docker().unit("marathon")) == ([], [])
     assert starters(running_docker().unit("marathon", enablement="disabled")) == ([], ["node1"])
@@ -382,7 +382,7 @@ def test_a_backup_without_the_settings_of_a_container_is_not_whole(
     on: Callable[..., Hosts], monkeypatch: pytest.MonkeyPatch, host: ModelHost, cause: str
 ) -> None:
     monkeypatch.setattr(
-        ConfigurationPart, "_read", lambda *_: SimpleNamespace(chunks=(), files={}, links=LinkTargets())
+        ConfigurationPart, "_read_archive", lambda *_: SimpleNamespace(chunks=(), files={}, links=LinkTargets())
     )
     writer = SimpleNamespace(add=lambda *_, **facts: None, add_json=lambda *_: None, uncovered=[])
     writer.previous = lambda part: None
