@@ -20,7 +20,7 @@ FORMAT = 2
 
 
 class ItemChange(StrEnum):
-    """What a restore has done to an item. `UNKNOWN` is noted before a change, and the result after it."""
+    """What a restore has done to an item. `UNKNOWN` is stored before a change, and the result after it."""
 
     UNCHANGED = "unchanged"
     UNKNOWN = "unknown"
@@ -49,7 +49,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     format: Annotated[int, msgspec.Meta(ge=1, le=FORMAT)] = 1
 
     def has_changed(self, part: str) -> bool:
-        """Return whether it has changed a part, or may have."""
+        """Return whether this run has changed a part, or may have."""
         if part not in self.parts:
             return False
         if part != "database" or self.items is None:
@@ -57,11 +57,11 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
         return any(change is not ItemChange.UNCHANGED for change in self.items.values())
 
     def path(self, store: StoreDirectory) -> Path:
-        """Return its file."""
+        """Return the path of this attempt's file in a store."""
         return store.root / "restores" / f"{self.started:%Y%m%dT%H%M%S.%fZ}-{self.site}.json"
 
     def keep(self, store: StoreDirectory) -> None:
-        """Write its file, or remove it if no part is left. Raises BackupError and RecordError."""
+        """Write this attempt's file, or remove it if no part is left. Raises BackupError and RecordError."""
         path = self.path(store)
         with writing(store.root):
             if self.parts:

@@ -90,6 +90,7 @@ class Backup:
         """
 
         def fault(name: str) -> str | None:
+            """Read one entry, and describe its damage; None if it is intact."""
             emit_progress(f"check {name}")
             if not self.identities.keys:
                 text = self.blobs.fault(self.entry(name).stored, name)
@@ -104,8 +105,8 @@ class Backup:
 
         chosen = self.names() if names is None else list(names)
         sample = {self.entry(name).stored: name for name in chosen}
-        found = dict(zip(sample, run_concurrently(fault, sample.values(), workers=_READERS), strict=True))
-        return {name: text for name in chosen if (text := found[self.entry(name).stored])}
+        fault_by_file = dict(zip(sample, run_concurrently(fault, sample.values(), workers=_READERS), strict=True))
+        return {name: text for name in chosen if (text := fault_by_file[self.entry(name).stored])}
 
     def require(self, names: Iterable[str] | None = None) -> None:
         """Raise BackupError unless these entries, or all, can be read and are intact. Call it before any change."""
@@ -122,7 +123,7 @@ class Backup:
             raise BackupError(f"backup {self.id} is damaged ({len(faults)} of its files):\n{listed}", _ANOTHER)
 
     def signer(self, signers: AllowedSigners) -> str:
-        """Return who signed it with a key that was allowed then or is now. Raises BackupError if no such key did."""
+        """Return who signed the backup with a key that was allowed then or is now. Raises BackupError otherwise."""
         times = self.manifest.finished, datetime.now(UTC)
         answers = [signers.find(item.key.fingerprint, time) for item in self.envelope.signatures for time in times]
         if who := next((who for who, _ in answers if who), None):
@@ -131,11 +132,11 @@ class Backup:
         raise BackupError(f"backup {self.id} has no signature that counts: {reason}", "find out who wrote it")
 
     def annotate(self, name: str, data: Any) -> None:
-        """Keep something that was learned about the backup later, such as a proved restore. It is not signed."""
+        """Write `data`, such as a proof's result, to an unsigned JSON file beside the manifest."""
         files.replace(self.directory / f"{name}.note.json", json.dumps(data, indent=1, default=str).encode() + b"\n")
 
     def annotation(self, name: str) -> Any:
-        """Return what `annotate` kept; None if there is nothing, or if it cannot be read."""
+        """Return the data that `annotate` wrote under `name`; None if it is missing or cannot be read."""
         try:
             return json.loads(read_regular(self.directory / f"{name}.note.json", LARGEST))
         except (OSError, ValueError):
@@ -143,7 +144,7 @@ class Backup:
 
 
 def statement_of(manifest: bytes) -> bytes:
-    """Return what is signed: an in-toto statement whose subject is the manifest."""
+    """Return the payload to sign: an in-toto statement whose subject is the manifest."""
     statement = {
         "_type": "https://in-toto.io/Statement/v1",
         "subject": [{"name": MANIFEST, "digest": {"sha256": sha256(manifest)}}],

@@ -55,7 +55,7 @@ class Blobs:
     def find(self, sha256: str, recipients: Recipients) -> Entry | None:
         """Return the entry of a content that is stored for these recipients. The file is read: it may have decayed."""
         for compression in _INDEX_SUFFIXES:
-            entry = _indexed(self._index(sha256, recipients, compression))
+            entry = _read_index_entry(self._build_index_path(sha256, recipients, compression))
             if entry and (entry.sha256, entry.compression) == (sha256, compression) and not self.fault(entry.stored):
                 return entry
         return None
@@ -65,17 +65,21 @@ class Blobs:
 
         Raises BackupError if it cannot be written, or if its SHA-256 is not `expected`.
         """
-        pieces = _gathered(chunks)
+        pieces = _join_small_chunks(chunks)
         head = next(pieces)
         if len(head) < SAMPLE:  # that is all of it, so an unchanged small table needs no temporary file
             known = self.find(hashlib.sha256(head).hexdigest(), recipients)
             if known and expected in (None, known.sha256):
                 return known, False
-        return self._write(chain([head], pieces), recipients, "gzip" if is_worthwhile(head) else "", expected)
+        return self._write_content(chain([head], pieces), recipients, "gzip" if is_worthwhile(head) else "", expected)
 
-    def _write(
+    def _write_content(
         self, chunks: Iterable[bytes], recipients: Recipients, compression: Compression, expected: str | None
     ) -> tuple[Entry, bool]:
+        """Compress, encrypt and store a content, and index it. Return its entry, and whether the content is new.
+
+        Raises BackupError if it cannot be written, or if its SHA-256 is not `expected`.
+        """
         content, stored, length = hashlib.sha256(), hashlib.sha256(), 0
         is_verbatim = not (recipients.keys or compression)
 
@@ -92,7 +96,7 @@ class Blobs:
             with writing(self.root):
                 _write_all(handle, data)
 
-        with self._staged() as (handle, name):
+        with self._open_temporary_file() as (handle, name):
             recipients.encrypt(compressed(measured()) if compression else measured(), write)
             sha256 = content.hexdigest()
             if expected not in (None, sha256):
@@ -100,10 +104,12 @@ class Blobs:
             if known := self.find(sha256, recipients):
                 return known, False
             entry = Entry(sha256, length, sha256 if is_verbatim else stored.hexdigest(), compression=compression)
-            self._publish(handle, name, self.path(entry.stored))
-        with self._staged() as (handle, name), writing(self.root):
+            self._move_into_place(handle, name, self.path(entry.stored))
+        with self._open_temporary_file() as (handle, name), writing(self.root):
             _write_all(handle, msgspec.json.encode(entry))
-            self._publish(handle, name, self._index(sha256, recipients, compression), durable=False)  # checked on use
+            self._move_into_place(
+                handle, name, self._build_index_path(sha256, recipients, compression), durable=False
+            )  # checked on use
         return entry, True
 
     def sync(self, entries: Iterable[Entry]) -> None:
@@ -119,7 +125,7 @@ class Blobs:
         """
         path, content, previous = self.path(entry.stored), hashlib.sha256(), b""
         try:
-            with open_regular(path) as file, closing(_decrypted(file, identities)) as plain:
+            with open_regular(path) as file, closing(_read_decrypted(file, identities)) as plain:
                 chunks = decompressed(plain, entry.size) if entry.compression else plain
                 for chunk in reported(chunks, f"read {name or entry.stored[:12]}", entry.size):
                     content.update(chunk)
@@ -138,7 +144,7 @@ class Blobs:
             yield previous
 
     def fault(self, stored: str, name: str = "") -> str | None:
-        """Read a file, and return what is wrong with it; None if it has its digest. `name` as in `read`."""
+        """Read a stored file, and describe its damage; None if it has its digest. `name` is shown as progress."""
         digest = hashlib.sha256()
         try:
             with open_regular(self.path(stored)) as file:
@@ -155,10 +161,10 @@ class Blobs:
         return sorted(path for path in self.root.glob(f"files/{_DIGEST_PATH}") if path.name not in names)
 
     def tidy_index(self) -> None:
-        """Remove what the index has about files that are gone."""
+        """Delete the index files that are damaged, or whose stored file is gone."""
         for suffix in _INDEX_SUFFIXES.values():
             for path in self.root.glob(f"index/*/{_DIGEST_PATH}{suffix}"):
-                entry = _indexed(path)
+                entry = _read_index_entry(path)
                 if entry is None or not self.path(entry.stored).exists():
                     path.unlink()
 
@@ -175,12 +181,13 @@ class Blobs:
             else:
                 path.unlink()
 
-    def _index(self, sha256: str, recipients: Recipients, compression: Compression) -> Path:
+    def _build_index_path(self, sha256: str, recipients: Recipients, compression: Compression) -> Path:
         name = f"{from_builtins(sha256, Digest)}{_INDEX_SUFFIXES[compression]}"
         return self.root / "index" / recipients.id / sha256[:2] / name
 
     @contextmanager
-    def _staged(self) -> Iterator[tuple[int, str]]:
+    def _open_temporary_file(self) -> Iterator[tuple[int, str]]:
+        """Yield the descriptor and path of a new temporary file. Afterwards close it, and delete it unless moved."""
         with writing(self.root):
             handle, name = tempfile.mkstemp(dir=self.temporary)
         try:
@@ -189,7 +196,7 @@ class Blobs:
             os.close(handle)
             Path(name).unlink(missing_ok=True)
 
-    def _publish(self, handle: int, name: str, path: Path, *, durable: bool = True) -> None:
+    def _move_into_place(self, handle: int, name: str, path: Path, *, durable: bool = True) -> None:
         with writing(self.root):
             if durable:
                 os.fsync(handle)
@@ -197,7 +204,7 @@ class Blobs:
             os.replace(name, path)
 
 
-def _indexed(path: Path) -> Entry | None:
+def _read_index_entry(path: Path) -> Entry | None:
     """Return the entry in a file of the index; None if it is missing or damaged."""
     try:
         return from_json(read_regular(path, SAMPLE), Entry)
@@ -205,11 +212,11 @@ def _indexed(path: Path) -> Entry | None:
         return None
 
 
-def _decrypted(file: IO[bytes], identities: Identities | None) -> Generator[bytes, None, None]:
+def _read_decrypted(file: IO[bytes], identities: Identities | None) -> Generator[bytes, None, None]:
     yield from identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b"")
 
 
-def _gathered(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def _join_small_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the chunks joined so that only the last has fewer than `SAMPLE` bytes: each costs a system call."""
     pending, length = [], 0
     for chunk in chunks:

@@ -15,7 +15,7 @@ WantedItems = Mapping[str, Callable[[str], bool]]
 
 
 def last(backups: Sequence[Backup], parts: Collection[str], wanted: WantedItems) -> Backup | None:
-    """Return the newest of `backups` (the oldest first) that serves for `parts`; without any, for all of its own."""
+    """Return the newest of `backups` (the oldest first) that is usable for `parts`; by default, for all its parts."""
     scheduled = [backup for backup in backups if not backup.manifest.before_restore]
     # If all are dated in the future, the clock of this machine is the likelier one to be wrong.
     routine = [backup for backup in scheduled if not backup.manifest.is_future] or scheduled
@@ -24,15 +24,15 @@ def last(backups: Sequence[Backup], parts: Collection[str], wanted: WantedItems)
         manifest = backup.manifest
         earlier = [other.manifest for other in routine if other.manifest.site == manifest.site]
         needed = {*parts, *wanted} or manifest.attempted
-        if all(_serves(manifest, part, wanted.get(part), earlier) for part in needed):
+        if all(_is_usable_for(manifest, part, wanted.get(part), earlier) for part in needed):
             return backup
     return None
 
 
-def _serves(
+def _is_usable_for(
     manifest: BackupManifest, part: str, selects: Callable[[str], bool] | None, earlier: Sequence[BackupManifest]
 ) -> bool:
-    """Return whether a part has something that is selected, and lacks nothing of it that an earlier backup holds."""
+    """Return whether a backup's part has a selected item, and lacks no selected item that an earlier backup has."""
     health = manifest.health(part)
     if not health.is_usable:
         return False
@@ -55,7 +55,7 @@ def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str
     """Return a line for each of `backups` that is newer than `chosen`, and has its site and one of `parts`."""
     return [
         Note(
-            f"skipped the newer backup {other.id}: {_reason(other, chosen.manifest, parts or other.attempted)}",
+            f"skipped the newer backup {other.id}: {_explain_skip(other, chosen.manifest, parts or other.attempted)}",
             NoteLevel.DETAIL if other.before_restore else NoteLevel.WARNING,
         )
         for other in (backup.manifest for backup in backups)
@@ -67,7 +67,7 @@ def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str
 def doubts(
     backups: Sequence[Backup], chosen: Backup, parts: Collection[str], wanted: WantedItems | None = None
 ) -> list[str]:
-    """Return a warning for each sign that `chosen` is not the one of `backups` that has the `wanted` items."""
+    """Return warnings if `chosen` has lost `wanted` items that earlier backups have, or is dated in the future."""
     manifests = [backup.manifest for backup in backups]
     wanted = wanted or {}
     lines: list[str] = []
@@ -80,7 +80,8 @@ def doubts(
     return lines
 
 
-def _reason(other: BackupManifest, chosen: BackupManifest, parts: Collection[str]) -> str:
+def _explain_skip(other: BackupManifest, chosen: BackupManifest, parts: Collection[str]) -> str:
+    """Return why the newer backup `other` was skipped in favour of `chosen`."""
     if other.is_future and not chosen.is_future:
         return "it is dated in the future"
     if other.before_restore:

@@ -44,21 +44,21 @@ def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
     try:
         for chunk in filter(None, chunks):
             if decompressor.eof:
-                raise _damaged("bytes follow its end")
+                raise _build_damage_error("bytes follow its end")
             pending = chunk
             while not decompressor.eof and (piece := decompressor.decompress(pending, PIECE)):
                 length += len(piece)
                 if length > size:
-                    raise _damaged(f"it has more than {size:,} bytes")
+                    raise _build_damage_error(f"it has more than {size:,} bytes")
                 yield piece
                 pending = decompressor.unconsumed_tail
     except isal_zlib.error as error:  # type: ignore[misc]  # its stub declares an instance
-        raise _damaged(str(error)) from error
+        raise _build_damage_error(str(error)) from error
     if decompressor.unused_data:
-        raise _damaged("bytes follow its end")
+        raise _build_damage_error("bytes follow its end")
     if not decompressor.eof or length < size:
-        raise _damaged("it ends early")
+        raise _build_damage_error("it ends early")
 
 
-def _damaged(reason: str) -> BackupError:
+def _build_damage_error(reason: str) -> BackupError:
     return BackupError(f"damaged: cannot be decompressed: {reason}", "use another backup")

@@ -16,7 +16,7 @@ from runbook.store.layout import BACKUP_NAME, MANIFEST
 
 @dataclass(frozen=True)
 class StoreDirectory:
-    """What a `Store` contains. Reading it needs no lock."""
+    """Read access to the backups of a `Store`. It needs no lock."""
 
     root: Path
     identities: Identities = field(default_factory=Identities)

@@ -40,7 +40,7 @@ class Recipients:
         keys = set()
         for item in map(str, given):
             literal = item.startswith(("age1", "ssh-")) and not Path(item[:200]).exists()
-            lines = [item] if literal else _lines(_read(Path(item).expanduser()))
+            lines = [item] if literal else _list_key_lines(_read_key_file(Path(item).expanduser()))
             if not lines:
                 raise BackupError(f"{item}: no public key", "name a file such as ~/.ssh/id_ed25519.pub")
             for line in lines:
@@ -85,12 +85,12 @@ class Identities:
         """Return the keys in files of age-keygen and private SSH keys. Raises BackupError."""
         keys: list[Any] = []
         for path in paths:
-            text = _read(Path(path).expanduser())
+            text = _read_key_file(Path(path).expanduser())
             try:
                 if "PRIVATE KEY-----" in text:
-                    keys.append(pyrage.ssh.Identity.from_buffer(_as_openssh(text.encode())))
+                    keys.append(pyrage.ssh.Identity.from_buffer(_convert_to_openssh(text.encode())))
                 else:
-                    keys += [pyrage.x25519.Identity.from_str(line) for line in _lines(text) or [""]]
+                    keys += [pyrage.x25519.Identity.from_str(line) for line in _list_key_lines(text) or [""]]
             except (pyrage.IdentityError, ValueError, TypeError, UnsupportedAlgorithm):
                 hint = "use a file of age-keygen, or a copy of the SSH key without a passphrase (ssh-keygen -p)"
                 raise BackupError(f"{path}: not a private key that can decrypt", hint) from None
@@ -144,13 +144,14 @@ class Identities:
 
 
 class _Source(io.RawIOBase):
-    """Chunks as a file. It keeps their error, which pyrage would turn into a text."""
+    """A readable file over chunks. It stores their exception in `error`, because pyrage would turn it into text."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self._chunks, self._rest = chunks, memoryview(b"")
         self.error: BaseException | None = None
 
     def read(self, size: int = -1) -> bytes:
+        """Return up to `size` bytes of the current chunk. Store and raise any exception of the chunks."""
         try:
             self._rest = self._rest or memoryview(next(filter(None, self._chunks), b""))
         except BaseException as error:
@@ -162,7 +163,7 @@ class _Source(io.RawIOBase):
 
 
 class _Sink(io.RawIOBase):
-    """A function as a file. It keeps its error, like `_Source`."""
+    """A writable file that calls a function. It stores the function's first exception in `error`."""
 
     def __init__(self, write: Callable[[bytes], object]) -> None:
         self._write = write
@@ -177,14 +178,15 @@ class _Sink(io.RawIOBase):
         return len(data)
 
 
-def _as_openssh(key: bytes) -> bytes:
+def _convert_to_openssh(key: bytes) -> bytes:
     """Convert a private key in PKCS #8, which ssh and age read and pyrage does not. Return any other unchanged."""
     if b"BEGIN PRIVATE KEY" not in key:
         return key
     return load_pem_private_key(key, None).private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
 
 
-def _read(path: Path) -> str:
+def _read_key_file(path: Path) -> str:
+    """Return the text of a key file. Raises BackupError if it is unreadable, or `path` is itself a private key."""
     if any(mark in str(path) for mark in ("AGE-SECRET-KEY-", "PRIVATE KEY-----")):  # the other messages quote it
         hint = "give --recipient the public key, and --identity the name of a file with the private one"
         raise BackupError("a private key was given in place of a file", hint)
@@ -195,5 +197,5 @@ def _read(path: Path) -> str:
         raise BackupError(f"{path}: cannot be read: {reason}", "name a file with a key") from error
 
 
-def _lines(text: str) -> list[str]:
+def _list_key_lines(text: str) -> list[str]:
     return [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]

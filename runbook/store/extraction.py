@@ -23,7 +23,7 @@ def extract(backup: Backup, part: str, target: Path) -> int:
         raise BackupError(f"backup {backup.id} has no {part}", f"it has {', '.join(backup.manifest.parts)}")
     if os.path.lexists(target):
         raise BackupError(f"{target} exists", "name a new directory")
-    contents = _contents(backup, part)
+    contents = _map_files_to_entries(backup, part)
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=target.absolute().parent) as place:
@@ -41,8 +41,8 @@ def extract(backup: Backup, part: str, target: Path) -> int:
     return len(contents)
 
 
-def _contents(backup: Backup, part: str) -> dict[str, list[str]]:
-    """Return the entries of each file by its path: one each, or those that the part's summary has as `joined`."""
+def _map_files_to_entries(backup: Backup, part: str) -> dict[str, list[str]]:
+    """Return the entries that make up each extracted file, by its path: one, or several if listed in `joined`."""
     try:
         joined = from_builtins(backup.manifest.parts[part].get("joined", {}), dict[EntryName, list[str]])
     except msgspec.ValidationError as error:

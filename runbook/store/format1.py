@@ -36,10 +36,10 @@ def health(part: str, summary: Mapping[str, Any], digests: Mapping[str, str], un
         case "registry":
             has_images = any(name.startswith("registry/manifests/") for name in digests)
             images = digests.get("registry/images.json", "") if has_images else ""
-            return PartHealth(lacks=_lacks(uncovered, _LOST_IMAGE), unlisted=images)
+            return PartHealth(lacks=_parse_lacks(uncovered, _LOST_IMAGE), unlisted=images)
         case "software":
             contents = digests.get("software/contents.json", "")
-            return PartHealth(lacks=_lacks(uncovered, _LOST_SOFTWARE), unlisted=contents)
+            return PartHealth(lacks=_parse_lacks(uncovered, _LOST_SOFTWARE), unlisted=contents)
         case "znodes":
             items = frozenset({"znodes"})
             empty = frozenset() if "znodes/znodes.jsonl" in digests else items
@@ -47,5 +47,5 @@ def health(part: str, summary: Mapping[str, Any], digests: Mapping[str, str], un
     return PartHealth()
 
 
-def _lacks(uncovered: Sequence[str], sentence: re.Pattern[str]) -> dict[str, str]:
+def _parse_lacks(uncovered: Sequence[str], sentence: re.Pattern[str]) -> dict[str, str]:
     return {match["item"]: match["reason"] for text in uncovered if (match := sentence.match(text))}

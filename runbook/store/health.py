@@ -1,4 +1,4 @@
-"""What one part of a backup holds and lacks. `last`, `prune` and the daily check decide by it."""
+"""The items that one part of a backup holds and lacks. `last`, `prune` and the daily check rely on this."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ class PartHealth(msgspec.Struct, frozen=True):
 
     @property
     def is_usable(self) -> bool:
-        """Whether the items that it holds can be restored."""
+        """Whether the part's saved items can be restored."""
         return not (self.failure or self.unfinished)
 
     @property
     def is_whole(self) -> bool:
-        """Whether it is usable and lacks nothing."""
+        """Whether the part is usable and lacks nothing."""
         return self.is_usable and not self.lacks
 
     @property
@@ -50,7 +50,7 @@ class PartHealth(msgspec.Struct, frozen=True):
 
     @property
     def has_content(self) -> bool:
-        """Whether it has more than a server that has lost its data."""
+        """Whether the part has more than a server would have after the loss of its data."""
         return bool(self.unlisted or self.content)
 
     @property
@@ -67,7 +67,7 @@ class PartHealth(msgspec.Struct, frozen=True):
         return " ".join(text.split())
 
     def may_hold(self, item: str) -> bool:
-        """Return whether it holds an item, or could hold it among those that the manifest does not name."""
+        """Return whether the part holds an item, or could hold it among those that the manifest does not name."""
         kind, _, name = item.partition(" ")
         if kind == "repository" and any(held.startswith(f"image {name}:") for held in self.holds):
             return True  # a backup lacks a repository whose images could not be listed

@@ -70,7 +70,7 @@ class StoredLoss(msgspec.Struct, omit_defaults=True):
         return self.item.split(" ", 1)[-1]
 
     def find_copies(self, backups: Sequence[Backup]) -> list[Backup]:
-        """Return the last of a site's backups (the oldest first) with the item from before the loss.
+        """Return the newest of a site's backups (the oldest first) that has the item from before this loss.
 
         Older ones follow as long as the proof has failed. The list is empty if none is left.
         """
@@ -95,7 +95,7 @@ class VanishedStore(msgspec.Struct, omit_defaults=True):
 
 
 class LossLedger(msgspec.Struct):
-    """What the backups of a `site` have shown, up to the one that began at `until`.
+    """The losses and size ranges found in the backups of a `site`, up to the one that began at `until`.
 
     volatile: the patterns of `backups.volatile`, for commands that have no parameter file.
     ranges: by part and item.
@@ -118,7 +118,7 @@ class LossLedger(msgspec.Struct):
 
         `volatile` replaces the stored patterns. Raises BackupError if there is a file that cannot be read.
         """
-        path = _path_of(store, site)
+        path = _build_ledger_path(store, site)
         hint = "repair it, or use the runbook that wrote it; if you move it away, the remaining backups give a new one"
         try:
             ledger = from_json(files.read(path), cls)
@@ -131,12 +131,12 @@ class LossLedger(msgspec.Struct):
         if volatile is not None:
             ledger.volatile = tuple(volatile)
         manifests = [backup.manifest for backup in backups if backup.manifest.site == site]
-        ledger._catch_up(sorted(manifests, key=lambda manifest: manifest.started))
+        ledger._add_new_backups(sorted(manifests, key=lambda manifest: manifest.started))
         return ledger
 
     def keep(self, store: StoreDirectory) -> None:
-        """Write its file atomically. The caller holds the store's lock. Raises BackupError and RecordError."""
-        path = _path_of(store, self.site)
+        """Write the ledger's file atomically. The caller holds the store's lock. Raises BackupError, RecordError."""
+        path = _build_ledger_path(store, self.site)
         with writing(store.root):
             path.parent.mkdir(exist_ok=True)
             files.sync_directory(store.root)
@@ -148,7 +148,7 @@ class LossLedger(msgspec.Struct):
         return [loss for loss in self.losses if not loss.accepted]
 
     def is_stored(self, store: StoreDirectory, loss: StoredLoss) -> bool:
-        """Return whether the file has a loss. Until then, a new pattern of `volatile` can prevent that it is found."""
+        """Return whether the ledger's file has this loss. Until then, a new `volatile` pattern can suppress it."""
         try:
             stored = self.read(store, self.site, [])
         except BackupError:
@@ -156,7 +156,7 @@ class LossLedger(msgspec.Struct):
         return any((other.item, other.found_in) == (loss.item, loss.found_in) for other in stored.losses)
 
     def is_volatile(self, item: str) -> bool:
-        """Return whether the size of a table or a data directory means nothing."""
+        """Return whether a table or data directory matches `volatile`, so that its size is ignored."""
         kind, _, name = item.partition(" ")
         return kind in ("table", "data") and bool(name) and any(matches(name, pattern) for pattern in self.volatile)
 
@@ -172,7 +172,11 @@ class LossLedger(msgspec.Struct):
         accepted = (loss for loss in self.losses if loss.accepted and loss.part == part)
         return any(loss.time > manifest.started and item in (loss.item, *loss.gone) for loss in accepted)
 
-    def _catch_up(self, manifests: Sequence[BackupManifest]) -> None:
+    def _add_new_backups(self, manifests: Sequence[BackupManifest]) -> None:
+        """Update `ranges`, `losses` and `until` from the manifests (the oldest first) that are newer than `until`.
+
+        Also drop the accepted losses that are no longer needed.
+        """
         if self.until and self.until > datetime.now(UTC) + CLOCK_SKEW:  # a wrong clock must not hide later backups
             self.until, self.ranges = None, {}
         previous: dict[str, BackupManifest] = {}
@@ -185,7 +189,7 @@ class LossLedger(msgspec.Struct):
                     continue
                 if manifest.before_restore:
                     if is_new:
-                        self._note_restore(manifest, part)
+                        self._mark_restored_losses(manifest, part)
                     continue
                 if is_new:
                     self._add_part(manifest, part, previous.get(part))
@@ -197,8 +201,8 @@ class LossLedger(msgspec.Struct):
             needed_since = min(manifests[0].started, self.until - RECENT)
             self.losses = [loss for loss in self.losses if not loss.accepted or loss.time > needed_since]
 
-    def _note_restore(self, undo: BackupManifest, part: str) -> None:
-        """Mark the losses that a restore has answered: what a person repairs is no habit."""
+    def _mark_restored_losses(self, undo: BackupManifest, part: str) -> None:
+        """Mark the losses that the restore behind `undo` repaired, and remove their dips from the ranges."""
         holds = undo.health(part).holds
         for loss in self.losses:
             if loss.part != part or loss.recovered:
@@ -208,12 +212,12 @@ class LossLedger(msgspec.Struct):
                 self._forget_dips(loss)
 
     def _forget_dips(self, loss: StoredLoss) -> None:
-        """Take a loss, and the dips that followed it, out of the range of its item."""
+        """Remove a loss, and the dips that followed it, from the range of its item."""
         if known := self.ranges.get(loss.part, {}).get(loss.item):
             known.forget_dips(loss.time)
 
-    def _is_habit(self, loss: StoredLoss, known: ItemRange) -> bool:
-        """Return whether a new loss enters the range: it repeats an earlier one, or may be the first weekend.
+    def _is_routine_dip(self, loss: StoredLoss, known: ItemRange) -> bool:
+        """Return whether a new loss counts as a normal dip: it repeats an earlier one, or may be the first weekend.
 
         One loss alone never hides a later fall to nothing.
         """
@@ -228,11 +232,11 @@ class LossLedger(msgspec.Struct):
         return is_young and has_more_to_lose and loss.after >= _DIP_SHARE * loss.before
 
     def _add_part(self, manifest: BackupManifest, part: str, previous: BackupManifest | None) -> None:
-        """Store the losses that a backup shows in a part, and extend the ranges."""
+        """Add a backup's new losses in a part to `losses`, mark recovered ones, and update the part's `ranges`."""
         time = manifest.started
         ranges = self.ranges.setdefault(part, {})
-        sizes = self._measure(manifest, part)
-        found = []
+        sizes = self._measure_items(manifest, part)
+        new_losses = []
         for item, size in sizes.items():
             known = ranges.setdefault(item, ItemRange(time, time))
             unit = find_lost_unit(known.find_low(time), size)
@@ -240,8 +244,8 @@ class LossLedger(msgspec.Struct):
                 before, after = known.last[unit], size[unit]
                 text = describe_fall(unit, before, after)
                 loss = StoredLoss(part, item, manifest.id, time, unit, before, after, text)
-                loss.is_exception = not self._is_habit(loss, known)
-                found.append(loss)
+                loss.is_exception = not self._is_routine_dip(loss, known)
+                new_losses.append(loss)
             known.add(time, size)
         for loss in self.losses:
             amount = sizes.get(loss.item, {}).get(loss.unit, 0)
@@ -249,8 +253,8 @@ class LossLedger(msgspec.Struct):
                 loss.recovered = time
                 if loss.is_exception:
                     self._forget_dips(loss)
-        for loss in found:
-            if loss.item == part and not self._explain_part(loss, manifest, previous, has_others=len(found) > 1):
+        for loss in new_losses:
+            if loss.item == part and not self._fill_part_loss(loss, manifest, previous, has_others=len(new_losses) > 1):
                 continue
             if loss.is_exception:  # at once, because the item may come back only in part
                 self._forget_dips(loss)
@@ -260,10 +264,10 @@ class LossLedger(msgspec.Struct):
             if not any(ranges[item].last.values()):
                 del ranges[item]
 
-    def _explain_part(
+    def _fill_part_loss(
         self, loss: StoredLoss, manifest: BackupManifest, previous: BackupManifest | None, *, has_others: bool
     ) -> bool:
-        """Name the items in the loss of a whole part. Return False if it is none, or if other losses say the same."""
+        """Add the missing items to the `loss` of a whole part. Return False if it is no loss, or `has_others`."""
         if has_others:
             return False
         if previous is None:
@@ -277,7 +281,7 @@ class LossLedger(msgspec.Struct):
             return len(loss.gone) > 1  # one small table is half of a small database
         return bool(loss.gone or earlier.unlisted)
 
-    def _measure(self, manifest: BackupManifest, part: str) -> ItemSizes:
+    def _measure_items(self, manifest: BackupManifest, part: str) -> ItemSizes:
         """Return the sizes of a part's items, and under the part's own name the number of those with content."""
         health = manifest.health(part)
         sizes = {item: size for item, size in read_sizes(manifest, part).items() if item not in health.lacks}
@@ -336,5 +340,5 @@ def accepting_command(place: object, loss: StoredLoss | None) -> str:
     return shlex.join(["runbook", "backup", "prune", str(place), "--accept-loss", target])
 
 
-def _path_of(store: StoreDirectory, site: str) -> Path:
+def _build_ledger_path(store: StoreDirectory, site: str) -> Path:
     return store.root / "losses" / f"{site}.json"

@@ -1,4 +1,4 @@
-"""Notice that a backup was made after a loss: a server that has lost its data is saved without an error."""
+"""Detect that a backup was made after a loss: a server that has lost its data is saved without an error."""
 
 from __future__ import annotations
 

@@ -96,7 +96,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
 
     @property
     def is_routine(self) -> bool:
-        """Whether its parts can be the last of its site: no restore made it, and it is not dated in the future."""
+        """Whether the backup can be chosen as `last`: no restore made it, and it is not dated in the future."""
         return not (self.before_restore or self.is_future)
 
     @property
@@ -111,11 +111,11 @@ class BackupManifest(msgspec.Struct, frozen=True):
 
     @property
     def data_apps(self) -> set[str]:
-        """The apps whose data directories it has."""
+        """The apps whose data directories the backup has."""
         return set(self.parts.get("data", {}).get("apps", ()))
 
     def covers(self, other: BackupManifest) -> bool:
-        """Return whether it has the site of `other`, and is known to have every item that `other` can restore."""
+        """Return whether this backup is of the site of `other`, and is known to have all that `other` can restore."""
 
         def covered(part: str) -> bool:
             own, theirs = self.health(part), other.health(part)

@@ -30,17 +30,17 @@ def in_words(keep: KeepParameters) -> str:
     """Return the rules that are turned on: `daily 7, within 1 year 6 months`."""
     rules = rules_of(keep)
     if "within" in rules:
-        amounts = _amounts(str(rules["within"]))
+        amounts = _parse_period(str(rules["within"]))
         rules["within"] = " ".join(plural(amounts[unit], word) for unit, word in _UNITS.items() if amounts[unit])
     return ", ".join(f"{rule} {value}" for rule, value in rules.items())
 
 
 def selected_times(times: Mapping[str, datetime], keep: KeepParameters) -> dict[str, list[str]]:
-    """Return the names whose times a rule selects, each with these rules. Periods are in this machine's time zone."""
+    """Return the rules that select each name, given its time. Periods are in this machine's time zone."""
     names = sorted(times, key=times.__getitem__, reverse=True)
     if not names:
         return {}
-    chosen = {"last": _first(names, keep.last)}
+    chosen = {"last": _take_first(names, keep.last)}
     for rule, count, period in (  # all times of one period are equal in its format
         ("hourly", keep.hourly, "%Y-%m-%d %H"),
         ("daily", keep.daily, "%Y-%m-%d"),
@@ -51,12 +51,12 @@ def selected_times(times: Mapping[str, datetime], keep: KeepParameters) -> dict[
         newest: dict[str, str] = {}
         for name in names:
             newest.setdefault(times[name].astimezone().strftime(period), name)
-        chosen[rule] = _first(list(newest.values()), count)
+        chosen[rule] = _take_first(list(newest.values()), count)
         # A rule that has too few periods also keeps the oldest backup, from which its history grows.
         if (count == UNLIMITED or len(newest) < count) and names[-1] not in chosen[rule]:
             chosen[OLDEST + rule] = [names[-1]]
     if keep.within:
-        start = _earlier(times[names[0]], keep.within)
+        start = _subtract_period(times[names[0]], keep.within)
         chosen["within"] = [name for name in names if times[name] > start]
     rules: dict[str, list[str]] = {}
     for rule, own in chosen.items():
@@ -69,14 +69,15 @@ def selected(backups: Sequence[Backup], keep: KeepParameters) -> dict[str, list[
     """Return the names of the backups that a rule keeps, each with the reasons. Each site counts by itself."""
     reasons: dict[str, list[str]] = {}
     for site in {backup.manifest.site for backup in backups}:
-        reasons |= _of_site([backup for backup in backups if backup.manifest.site == site], keep)
+        reasons |= _select_in_site([backup for backup in backups if backup.manifest.site == site], keep)
     return reasons
 
 
-def _of_site(backups: Sequence[Backup], keep: KeepParameters) -> dict[str, list[str]]:
+def _select_in_site(backups: Sequence[Backup], keep: KeepParameters) -> dict[str, list[str]]:
+    """Return the reasons to keep each backup of one site that a rule selects, or that undoes a restore."""
     routine = [backup for backup in backups if backup.manifest.is_routine]
-    reasons = selected_times(_times(routine), keep)
-    for name, part_reasons in _selected_for_parts(routine, keep).items():
+    reasons = selected_times(_map_start_times(routine), keep)
+    for name, part_reasons in _select_by_part(routine, keep).items():
         reasons.setdefault(name, part_reasons)
     # What a restore has overwritten is in no other backup. So it takes no period, and stays as long as its neighbours.
     kept = [backup.manifest.started for backup in routine if backup.id in reasons]
@@ -86,11 +87,11 @@ def _of_site(backups: Sequence[Backup], keep: KeepParameters) -> dict[str, list[
     return reasons
 
 
-def _selected_for_parts(routine: Sequence[Backup], keep: KeepParameters) -> dict[str, list[str]]:
+def _select_by_part(routine: Sequence[Backup], keep: KeepParameters) -> dict[str, list[str]]:
     """Apply the rules to the copies of each part. Return reasons such as `daily (for mysql)`, by backup."""
     selecting: dict[str, dict[str, list[str]]] = {}
-    for part, copies in _series(routine):
-        for name, rules in selected_times(_times(copies), keep).items():
+    for part, copies in _list_copies_by_part(routine):
+        for name, rules in selected_times(_map_start_times(copies), keep).items():
             selecting.setdefault(name, {}).setdefault(part, rules)
     return {name: _describe_rules(rules_by_part) for name, rules_by_part in selecting.items()}
 
@@ -103,8 +104,8 @@ def _describe_rules(rules_by_part: Mapping[str, Sequence[str]]) -> list[str]:
     return [f"{rule} (for {', '.join(parts)})" for rule, parts in parts_by_rule.items()]
 
 
-def _series(backups: Sequence[Backup]) -> Iterator[tuple[str, list[Backup]]]:
-    """Yield each part twice: with its good copies, and with its usable ones.
+def _list_copies_by_part(backups: Sequence[Backup]) -> Iterator[tuple[str, list[Backup]]]:
+    """Yield each part twice: with its whole copies whose proof has not failed, and with all its usable copies.
 
     Otherwise a partial backup, or one of a single part, would displace the only complete one of its month.
     """
@@ -115,26 +116,26 @@ def _series(backups: Sequence[Backup]) -> Iterator[tuple[str, list[Backup]]]:
         yield part, [backup for backup, health in healths if health.is_usable]
 
 
-def _times(backups: Sequence[Backup]) -> dict[str, datetime]:
+def _map_start_times(backups: Sequence[Backup]) -> dict[str, datetime]:
     return {backup.id: backup.manifest.started for backup in backups}
 
 
-def _first(names: list[str], count: int) -> list[str]:
+def _take_first(names: list[str], count: int) -> list[str]:
     if count == UNLIMITED:
         return names
     return names[:count]
 
 
-def _amounts(period: str) -> Counter[str]:
+def _parse_period(period: str) -> Counter[str]:
     amounts: Counter[str] = Counter()
     for number, unit in re.findall(r"(\d+)(\D)", period.lower()):
         amounts[unit] += int(number)
     return amounts
 
 
-def _earlier(time: datetime, period: str) -> datetime:
-    """Return a time less a period such as `1y6m`, by the calendar. As in Go, "31 February" lies in March."""
-    amounts = _amounts(period)
+def _subtract_period(time: datetime, period: str) -> datetime:
+    """Return `time` minus a period such as `1y6m`, by the calendar. As in Go, "31 February" lies in March."""
+    amounts = _parse_period(period)
     local = time.astimezone().replace(tzinfo=None)
     year, month = divmod(12 * (local.year - amounts["y"]) + local.month - 1 - amounts["m"], 12)
     try:

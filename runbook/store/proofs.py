@@ -16,7 +16,7 @@ _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
 
 class _Annotatable(Protocol):
-    """The methods of `Backup` that keep a note."""
+    """The methods of `Backup` that write and read an annotation."""
 
     def annotate(self, name: str, data: Any) -> None: ...
 
@@ -44,10 +44,10 @@ class PartProof(msgspec.Struct, frozen=True):
 
 
 class RestoreProof(msgspec.Struct, frozen=True):
-    """The note beside a backup, with the `results` by part.
+    """The annotation beside a backup, with the `results` of its proofs by part.
 
-    A note of format 1 has only the other fields: the `time` and `record` of the last proof, the `parts` that were
-    loaded, and whether all of them were equal (`holds`).
+    In format 1 it has only the other fields: the `time` and `record` of the last proof, the `parts` that were loaded,
+    and whether all of them were equal (`holds`).
     """
 
     time: _Time
@@ -58,14 +58,14 @@ class RestoreProof(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, backup: _Annotatable) -> RestoreProof | None:
-        """Return the note of a backup; None if there is none that can be read."""
+        """Return the proof annotation of a backup; None if there is none that can be read."""
         try:
             return from_builtins(backup.annotation(_NAME), cls)
         except msgspec.ValidationError:
             return None
 
     def keep(self, backup: _Annotatable) -> None:
-        """Write it beside a backup. Raises RecordError."""
+        """Write this annotation beside a backup. Raises RecordError."""
         backup.annotate(_NAME, msgspec.to_builtins(self))
 
     def __str__(self) -> str:
@@ -73,7 +73,7 @@ class RestoreProof(msgspec.Struct, frozen=True):
 
 
 def proofs_of(backup: _Annotatable) -> dict[str, PartProof]:
-    """Return the proof of each part that has one. A failure in a note of format 1 counts for all of its parts."""
+    """Return the proof of each part that has one. In format 1, a failure counts for all parts that were loaded."""
     note = RestoreProof.of(backup)
     if note is None:
         return {}
@@ -87,7 +87,7 @@ def refuted(backup: _Annotatable) -> set[str]:
 
 
 def keep_proofs(backup: _Annotatable, record: str, results: Mapping[str, ProofResult]) -> None:
-    """Add the results of a run to the note of a backup. `NOT_TRIED` replaces no verdict. Raises RecordError."""
+    """Add a run's results to the annotation beside a backup. `NOT_TRIED` replaces no verdict. Raises RecordError."""
     now = datetime.now(UTC)
     proofs = proofs_of(backup)
     for part, result in results.items():

@@ -40,14 +40,14 @@ class ItemRange(msgspec.Struct):
         return {unit: amounts.last for unit, amounts in self.units.items()}
 
     def find_low(self, time: datetime) -> dict[str, int]:
-        """Return the lower end of its range at a time: its last size, or a recent dip below that."""
+        """Return, by unit, the lower end of the range at `time`: the last size, or a recent dip below that."""
         return {
             unit: min([amounts.last, *(amount for dipped, amount in amounts.dips if dipped > time - RECENT)])
             for unit, amounts in self.units.items()
         }
 
     def add(self, time: datetime, size: Mapping[str, int]) -> None:
-        """Take in its size in a later backup, and forget the dips that are no longer recent."""
+        """Record the item's size in a later backup, with any dip, and remove the dips that are no longer recent."""
         self.last_seen = time
         self.units = {unit: self.units.get(unit, AmountRange(amount, amount)) for unit, amount in size.items()}
         for unit, amount in size.items():
@@ -61,6 +61,6 @@ class ItemRange(msgspec.Struct):
                 amounts.high = max(amounts.high, amount)
 
     def forget_dips(self, since: datetime) -> None:
-        """Take the dips from this time on out of the range."""
+        """Remove the dips at or after `since` from the range."""
         for amounts in self.units.values():
             amounts.dips = [dip for dip in amounts.dips if dip[0] < since]

@@ -1,4 +1,4 @@
-"""Remove backups from a store that is locked. Everything is checked before the first one goes."""
+"""Remove backups from a locked store. All checks run before the first backup is removed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ def remove(
     losing: Mapping[str, Collection[str]],
     volatile: VolatileBySite | None = None,
 ) -> int:
-    """Do what `Store.remove` describes, which holds the lock."""
+    """Delete the backups `names` and their unshared files, update the ledgers, and return the bytes freed.
+
+    The caller holds the store's lock. See `Store.remove` for the arguments and errors.
+    """
     readable, damaged = store.backups()
     if unknown := set(names) - set(store.ids()):
         raise BackupError(f"{store.root}: no backup {min(unknown)}", "list the backups")
@@ -35,7 +38,7 @@ def remove(
         _require_removable(name, retention, losing.get(name, ()))
     kept = [backup for backup in readable if backup.id not in names]
     for name in damaged:  # the error may be temporary, and its files may be intact
-        if not _is_followed(name, readable):
+        if not _has_later_copies(name, readable):
             hint = f"make another one first, or delete {store.root / 'backups' / name} yourself"
             raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
         _require_no_loss_after(name, ledgers, readable)
@@ -44,7 +47,7 @@ def remove(
     for site in {backup.manifest.site for backup in readable if backup.id in names}:
         if isinstance(ledger := ledgers[site], LossLedger):
             ledger.keep(store)  # the backups that go are the evidence of its ranges
-    return _delete(store, names, kept)
+    return _delete_backups(store, names, kept)
 
 
 def _require_no_loss_after(
@@ -73,8 +76,8 @@ def _require_removable(name: str, retention: Retention, losing: Collection[str])
         raise BackupError(f"{name} has the last copy of {first(items, 5)}", hint)
 
 
-def _is_followed(name: str, others: Sequence[Backup]) -> bool:
-    """Return whether `others` have a later whole copy of each part of the site in a name. False if it names none."""
+def _has_later_copies(name: str, others: Sequence[Backup]) -> bool:
+    """Return whether `others` have a whole copy of each of the site's parts that is later than the backup `name`."""
     match = BACKUP_NAME.fullmatch(name)
     if match is None:
         return False
@@ -95,7 +98,8 @@ def _require_intact(backups: Sequence[Backup]) -> None:
         intact.update(unread)
 
 
-def _delete(store: StoreDirectory, names: Collection[str], kept: Sequence[Backup]) -> int:
+def _delete_backups(store: StoreDirectory, names: Collection[str], kept: Sequence[Backup]) -> int:
+    """Delete the backups `names`, and every file that no backup in `kept` uses. Return the bytes freed."""
     blobs = store.blobs
     with writing(store.root):
         blobs.clear_temporary()

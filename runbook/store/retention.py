@@ -84,10 +84,12 @@ class _SiteHistory:
 
     def protected(self) -> dict[str, str]:
         """Return the reason for each backup that has the newest good copy of a part, or of several parts together."""
-        reasons = dict.fromkeys(self._widest(), "no later backup has all its parts, and a restore reads one backup")
+        reasons = dict.fromkeys(
+            self._find_widest_backups(), "no later backup has all its parts, and a restore reads one backup"
+        )
         parts: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
         for part in self.parts:
-            for name, kind in self._newest_copies(part).items():
+            for name, kind in self._find_newest_copies(part).items():
                 parts[name][kind].append(part)
         for name, kinds in parts.items():
             reasons[name] = "it has " + "; ".join(kind.format(", ".join(own)) for kind, own in kinds.items())
@@ -116,7 +118,7 @@ class _SiteHistory:
         counts as older than all routine backups: the operator chose to replace it.
         """
         in_any, in_trusted = _HeldItems(), _HeldItems()
-        for backup, health in sorted(self._copies(part), key=lambda copy: bool(copy[0].manifest.before_restore)):
+        for backup, health in sorted(self._list_copies(part), key=lambda copy: bool(copy[0].manifest.before_restore)):
             is_doubtful = health.unfinished or part in self._refuted[backup.id]
             later = in_any if is_doubtful else in_trusted
             sizes = read_sizes(backup.manifest, part)
@@ -135,23 +137,23 @@ class _SiteHistory:
 
     def last_proved(self, part: str) -> str | None:
         """Return the newest routine backup whose copy of a part has passed its proof."""
-        for backup, _ in self._copies(part):
+        for backup, _ in self._list_copies(part):
             proof = proofs_of(backup).get(part)
             if backup.manifest.is_routine and proof and proof.result is ProofResult.EQUAL:
                 return backup.id
         return None
 
-    def _copies(self, part: str) -> Iterator[tuple[Backup, PartHealth]]:
+    def _list_copies(self, part: str) -> Iterator[tuple[Backup, PartHealth]]:
         """Yield the copies of a part, unfinished ones too, the newest first."""
         for backup in reversed(self._backups):
             if not (health := backup.manifest.health(part)).failure:
                 yield backup, health
 
-    def _newest_copies(self, part: str) -> dict[str, str]:
-        """Return the backups that are the newest of a kind, each with a description that has `{}` for the part."""
-        found: set[str] = set()
+    def _find_newest_copies(self, part: str) -> dict[str, str]:
+        """Return the backups with a part's newest copy of each kind, each with a text that has `{}` for the part."""
+        seen_kinds: set[str] = set()
         newest = {}
-        for backup, health in self._copies(part):
+        for backup, health in self._list_copies(part):
             if not (backup.manifest.is_routine and health.is_usable):
                 continue
             is_trusted = part not in self._refuted[backup.id]
@@ -164,15 +166,15 @@ class _SiteHistory:
                 "the newest whole copy of {} that is not empty": is_filled and health.is_whole,
                 "the newest copy of {} that is not empty": is_filled,
             }
-            if new := [kind for kind, applies in kinds.items() if applies and kind not in found]:
+            if new := [kind for kind, applies in kinds.items() if applies and kind not in seen_kinds]:
                 newest[backup.id] = new[0]
-                found.update(new)
+                seen_kinds.update(new)
         if last := choosing.last(self._backups, [part], {}):
             newest.setdefault(last.id, "the copy of {} that a restore takes")
         return newest
 
-    def _widest(self) -> Iterator[str]:
-        """Yield the routine backups whose usable parts, or whole parts, no later one has together."""
+    def _find_widest_backups(self) -> Iterator[str]:
+        """Yield the id of each routine backup whose set of usable parts, or of whole parts, no later one covers."""
         usable_later: list[set[str]] = [set()]
         whole_later: list[set[str]] = [set()]
         for manifest in (backup.manifest for backup in reversed(self._backups) if backup.manifest.is_routine):

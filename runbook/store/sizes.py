@@ -1,4 +1,4 @@
-"""How large the items of a backup are, and which have lost most of that. A disk that is not mounted looks like this."""
+"""Read the sizes of a backup's items, and find those that lost most of theirs, as when a disk is not mounted."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ class Store(StoreDirectory):
                     files.sync_directory(path.parent)
                 _require_empty(root)
                 root.chmod(0o700)
-                _mark(root)
+                _write_format_marker(root)
         return cls.open(root)
 
     @classmethod
@@ -100,7 +100,9 @@ class Store(StoreDirectory):
                 for name in ("files", "backups"):
                     (self.root / name).mkdir(exist_ok=True)
                 if check_format(read_regular(self.root / MARKER, LARGEST), self.root / MARKER) < FORMAT:
-                    _mark(self.root)  # an earlier version would take the new backups for damaged, and prune them
+                    _write_format_marker(
+                        self.root
+                    )  # an earlier version would take the new backups for damaged, and prune them
             yield BackupWriter(self, site, recipients, runbook=version("runbook"))
 
     def find(
@@ -149,7 +151,7 @@ class Store(StoreDirectory):
         return choosing.passed_over(backups, backup, parts) + choosing.doubts(backups, backup, parts, wanted)
 
     def retention(self, backups: Sequence[Backup], volatile: VolatileBySite | None = None) -> Retention:
-        """Return what the removal of each of its readable `backups` would cost. Raises BackupError."""
+        """Return which of the readable `backups` must stay, and which have last copies. Raises BackupError."""
         return Retention.of(backups, unfinished_restores(self), read_ledgers(self, backups, volatile or {}))
 
     def protected(self) -> set[str]:
@@ -179,12 +181,12 @@ def _require_empty(root: Path) -> None:
         raise BackupError(f"{root}: has other files than backups", "name a new or an empty directory")
 
 
-def _mark(root: Path) -> None:
+def _write_format_marker(root: Path) -> None:
     files.replace(root / MARKER, json.dumps({"format": FORMAT}).encode() + b"\n")
 
 
 def _may_be_newer(name: str, site: str | None, last: Backup | None) -> bool:
-    """Return whether a backup that cannot be read could, by its name, be `last` in place of the one that was found."""
+    """Return whether a backup that cannot be read may, by its name, be newer than `last` and of the same site."""
     match = BACKUP_NAME.fullmatch(name)
     if not match or site not in (None, match["site"]):
         return False

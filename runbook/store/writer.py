@@ -55,7 +55,7 @@ class BackupWriter:
     def reuse(self, name: str, digest: str, **facts: Any) -> Entry | None:
         """Add an entry without a transfer if the store has the content with this SHA-256, intact. Otherwise None."""
         entry = self.store.blobs.find(digest, self.recipients)
-        return entry and self._enter(name, entry, facts)
+        return entry and self._register_entry(name, entry, facts)
 
     def add(self, name: str, chunks: Iterable[bytes], *, digest: str | None = None, **facts: Any) -> Entry:
         """Store a content under `name`. Raises BackupError, also if its SHA-256 is not `digest`.
@@ -66,7 +66,7 @@ class BackupWriter:
         entry, new = self.store.blobs.add(chunks, self.recipients, digest)
         with self._counting:
             self.new_bytes += entry.size if new else 0
-        return self._enter(name, entry, facts)
+        return self._register_entry(name, entry, facts)
 
     def add_json(self, name: str, data: Any, **facts: Any) -> Entry:
         """Store a value as JSON with sorted keys, so that equal values are stored once."""
@@ -95,7 +95,7 @@ class BackupWriter:
             files.sync_directory(root / "backups")
         return self.store.backup(name)
 
-    def _enter(self, name: str, entry: Entry, facts: dict[str, Any]) -> Entry:
+    def _register_entry(self, name: str, entry: Entry, facts: dict[str, Any]) -> Entry:
         check_name(name)
         self.entries[name] = msgspec.structs.replace(entry, facts=facts)
         return self.entries[name]
