@@ -35,12 +35,12 @@ class Member:
 
     @classmethod
     def of_file(cls, name: str, path: Path) -> Member:
-        """Return a file of this machine. Raises OSError."""
+        """Return the member for a file of this machine. Raises OSError."""
         return cls(name, file_sha256(path), path.stat().st_size, partial(chunks_of, path))
 
     @classmethod
     def of_bytes(cls, name: str, content: bytes) -> Member:
-        """Return a small file."""
+        """Return the member for a small content in memory."""
         return cls(name, sha256(content), len(content), lambda: [content])
 
 
@@ -57,7 +57,7 @@ def chunks_of(*paths: Path) -> Generator[bytes, None, None]:
 def tar_of(members: Iterable[Member]) -> Iterator[bytes]:
     """Yield a tar archive of regular files that only their owner can read."""
     for member in members:
-        yield _header(member.name, member.size)
+        yield _build_header(member.name, member.size)
         yield from member.chunks()
         yield bytes(-member.size % tarfile.BLOCKSIZE)
     yield bytes(2 * tarfile.BLOCKSIZE)
@@ -65,11 +65,11 @@ def tar_of(members: Iterable[Member]) -> Iterator[bytes]:
 
 def tar_size(sizes: Mapping[str, int]) -> int:
     """Return the bytes that `tar_of` yields for members with these names and sizes."""
-    members = sum(len(_header(name, size)) + size + -size % tarfile.BLOCKSIZE for name, size in sizes.items())
+    members = sum(len(_build_header(name, size)) + size + -size % tarfile.BLOCKSIZE for name, size in sizes.items())
     return members + 2 * tarfile.BLOCKSIZE
 
 
-def _header(name: str, size: int) -> bytes:
+def _build_header(name: str, size: int) -> bytes:
     header = tarfile.TarInfo(name)
     header.size, header.mode = size, 0o600
     return header.tobuf(tarfile.PAX_FORMAT)
@@ -105,15 +105,15 @@ def parts_of(path: Path) -> list[Path]:
     """Return the files of a bundle, given its name or that of a part. Raises BackupError, with each missing part."""
     if named := _PART.fullmatch(path.name):
         path, count = path.with_name(named[1]), int(named[2])
-    elif not (found := existing(path)):
+    elif not (files := existing(path)):
         raise NoSuchBackups(
             f"{path}: no such bundle", "name the file that `runbook bundle make` wrote, or one of its parts"
         )
-    elif found == [path]:
-        return found
+    elif files == [path]:
+        return files
     else:
-        return parts_of(found[0])
-    parts = _names(path, count)
+        return parts_of(files[0])
+    parts = _list_part_paths(path, count)
     if missing := [part.name for part in parts if not part.exists()]:
         raise BackupError(f"{path}: parts are missing: {', '.join(missing)}", f"put all parts there, or {COPY_AGAIN}")
     return parts
@@ -126,21 +126,21 @@ def write(path: Path, chunks: Iterable[bytes], part_size: int | None) -> list[Pa
     """
     with tempfile.TemporaryDirectory(dir=path.parent, prefix=f".{path.name}.") as directory:
         staged = []
-        for number, pieces in groupby(_numbered(chunks, part_size), key=lambda piece: piece[0]):
+        for number, pieces in groupby(_split_into_parts(chunks, part_size), key=lambda piece: piece[0]):
             staged.append(Path(directory, str(number)))
             with staged[-1].open("wb") as file:
                 os.fchmod(file.fileno(), 0o600)
                 file.writelines(data for _, data in pieces)
                 file.flush()
                 os.fsync(file.fileno())
-        names = [path] if len(staged) == 1 else _names(path, len(staged))
+        names = [path] if len(staged) == 1 else _list_part_paths(path, len(staged))
         for part, name in zip(staged, names, strict=True):
             part.rename(name)
     sync_directory(path.parent)
     return names
 
 
-def _numbered(chunks: Iterable[bytes], part_size: int | None) -> Iterator[tuple[int, memoryview]]:
+def _split_into_parts(chunks: Iterable[bytes], part_size: int | None) -> Iterator[tuple[int, memoryview]]:
     """Yield the chunks, cut at the ends of the parts, each with the number of its part."""
     done = 0
     for chunk in chunks:
@@ -152,6 +152,6 @@ def _numbered(chunks: Iterable[bytes], part_size: int | None) -> Iterator[tuple[
             done, rest = done + len(piece), rest[len(piece) :]
 
 
-def _names(path: Path, count: int) -> list[Path]:
+def _list_part_paths(path: Path, count: int) -> list[Path]:
     width = max(3, len(str(count)))
     return [path.with_name(f"{path.name}.{number:0{width}}-of-{count:03}") for number in range(1, count + 1)]

@@ -74,7 +74,7 @@ class BundleContents(msgspec.Struct, frozen=True):
 
 
 def statement(listed: bytes) -> bytes:
-    """Return what is signed: an in-toto statement whose subject is `LIST`."""
+    """Return the payload to sign: an in-toto statement whose subject is `LIST`."""
     fields = {
         "_type": "https://in-toto.io/Statement/v1",
         "subject": [{"name": LIST, "digest": {"sha256": sha256(listed)}}],
@@ -85,7 +85,7 @@ def statement(listed: bytes) -> bytes:
 
 
 def signed_by(envelope: Envelope, signers: AllowedSigners | None) -> str:
-    """Describe the signatures. Raises BackupError if `signers` are given and none of their keys of today has signed."""
+    """Describe the signatures. Raises BackupError if `signers` are given and no currently allowed key has signed."""
     keys = [signature.key.fingerprint for signature in envelope.signatures]
     if signers is None:
         return f"signed with {', '.join(keys)}; use --signers to check whose key it is" if keys else "not signed"

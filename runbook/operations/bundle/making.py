@@ -61,8 +61,8 @@ def make(
         note(text)
         emit_progress(text)
 
-    if found := archive.existing(path):
-        raise BackupError(f"{found[0]} exists", "choose another name, or remove it")
+    if present := archive.existing(path):
+        raise BackupError(f"{present[0]} exists", "choose another name, or remove it")
     stage(f"checking the software of backup {backup.id}")
     members = sources.of_backup(backup)
     require_no_secrets(members)
@@ -85,7 +85,7 @@ def make(
             signed = signatures.envelopes({STATEMENT: statement(listed)}, _refuse_unsigned)[STATEMENT]
             shipped = [Member.of_bytes(LIST, listed), Member.of_bytes(STATEMENT, signed)]
             shipped += [
-                replace(member, chunks=partial(_unchanged, member))
+                replace(member, chunks=partial(_read_verified, member))
                 for member in members
                 if not contents.files[member.name].earlier
             ]
@@ -102,7 +102,8 @@ def _refuse_unsigned(reason: str) -> None:
     raise BackupError(f"the bundle cannot be signed: {cause}", "correct the settings for signing")
 
 
-def _unchanged(member: Member) -> Iterator[bytes]:
+def _read_verified(member: Member) -> Iterator[bytes]:
+    """Yield a member's content. At its end, raise BackupError if it no longer has the listed SHA-256."""
     digest = hashlib.sha256()
     for chunk in member.chunks():
         digest.update(chunk)

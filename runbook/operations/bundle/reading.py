@@ -50,13 +50,13 @@ class SoftwareBundle:
     def open(cls, path: Path) -> SoftwareBundle:
         """Read the list of an archive or a directory. Raises BackupError, also if a part is missing."""
         if path.is_dir():
-            listed, signed = (_small(archive.chunks_of(path / name)) for name in (LIST, STATEMENT))
+            listed, signed = (_read_with_limit(archive.chunks_of(path / name)) for name in (LIST, STATEMENT))
             contents, envelope = BundleContents.parse(listed, signed, path)
-            return cls(contents, envelope, (listed, signed), partial(_in_directory, path, list(contents.files)))
+            return cls(contents, envelope, (listed, signed), partial(_read_directory_files, path, list(contents.files)))
         parts = archive.parts_of(path)
-        read = partial(_in_archive, parts)
+        read = partial(_read_archive_files, parts)
         with closing(read()) as members:
-            first = {name: _small(chunks) for name, chunks in islice(members, 2)}
+            first = {name: _read_with_limit(chunks) for name, chunks in islice(members, 2)}
         if list(first) != [LIST, STATEMENT]:
             raise BackupError(f"{parts[0]}: not a bundle: it does not begin with {LIST} and {STATEMENT}", COPY_AGAIN)
         listing = first[LIST], first[STATEMENT]
@@ -73,10 +73,10 @@ class SoftwareBundle:
     def digests(self) -> list[tuple[str, str]]:
         """Read every byte, and return name and SHA-256 of each file."""
         with closing(self.files()) as members:
-            return [(name, _digest(reported(chunks, f"check {name}"))) for name, chunks in members]
+            return [(name, _hash_chunks(reported(chunks, f"check {name}"))) for name, chunks in members]
 
     def faults(self, earlier: Iterable[tuple[str, str]] = (), hint: str = "name it with --with") -> dict[str, str]:
-        """Return what is wrong with each file that is not intact. One cause of many faults is named in their place.
+        """Read the bundle, and return each faulty file with its fault; or the parts of a wrong size, if any.
 
         earlier: `digests` of the bundles before it. hint: what to do if they lack files that this one leaves out.
         """
@@ -91,13 +91,13 @@ class SoftwareBundle:
         missing = {name: "missing" for name, file in absent.items() if not file.earlier}
         faults |= missing
         if missing or (faults and len(self.parts) > 1):
-            faults = self._wrong_sizes() or faults
+            faults = self._find_wrong_part_sizes() or faults
         if left_out := [name for name, file in absent.items() if file.earlier and (name, file.sha256) not in before]:
             needed = f"needed for {plural(len(left_out), 'file')}, such as {left_out[0]}"
             faults[f"the earlier bundle {self.contents.since}"] = f"{needed}: {hint}"
         return faults
 
-    def _wrong_sizes(self) -> dict[str, str]:
+    def _find_wrong_part_sizes(self) -> dict[str, str]:
         if not self.parts:
             return {}
         sizes = {name: file.size for name, file in self.contents.files.items() if not file.earlier}
@@ -111,8 +111,8 @@ class SoftwareBundle:
         `target`, or if a file would be replaced that no earlier bundle put there. After any other error, run it again.
         """
         listed = self.contents.files
-        paths = {name: _inside(target, name) for name in (*listed, LIST, STATEMENT)}
-        present = {name: _digest_of(path) for name, path in paths.items() if os.path.lexists(path)}
+        paths = {name: _resolve_inside(target, name) for name in (*listed, LIST, STATEMENT)}
+        present = {name: _hash_file(path) for name, path in paths.items() if os.path.lexists(path)}
         if faults := self.faults(present.items(), f"unpack it into {target} first"):
             raise BackupError(
                 f"the bundle is not complete:\n{described(faults)}", f"unpack earlier ones, or {COPY_AGAIN}"
@@ -128,9 +128,9 @@ class SoftwareBundle:
             with closing(self.files()) as members:
                 for name, chunks in members:
                     if name in new:
-                        _place(paths[name], reported(chunks, f"write {name}"), listed[name].sha256)
+                        _write_verified(paths[name], reported(chunks, f"write {name}"), listed[name].sha256)
             for name, content in zip((LIST, STATEMENT), self.listing, strict=True):
-                _place(paths[name], [content], sha256(content))
+                _write_verified(paths[name], [content], sha256(content))
         except OSError as error:
             raise BackupError(
                 f"{target}: cannot be written: {error.strerror}", "make room, and run this again"
@@ -144,8 +144,8 @@ def described(faults: dict[str, str], most: int = 20) -> str:
     return "\n".join([*(f"{name}: {text}" for name, text in islice(faults.items(), most)), *more])
 
 
-def _in_archive(parts: Sequence[Path]) -> Files:
-    """Yield the members as far as they can be read. What is no regular file has no content."""
+def _read_archive_files(parts: Sequence[Path]) -> Files:
+    """Yield the name and content of each member, up to any damage. Only regular files have content."""
 
     def content(member: tarfile.TarInfo) -> Iterator[bytes]:
         with suppress(tarfile.TarError):  # truncated, which its digest shows
@@ -162,22 +162,22 @@ def _in_archive(parts: Sequence[Path]) -> Files:
             yield member.name if member.isreg() else f"{member.name} (not a regular file)", content(member)
 
 
-def _in_directory(directory: Path, names: Iterable[str]) -> Files:
+def _read_directory_files(directory: Path, names: Iterable[str]) -> Files:
     return ((name, archive.chunks_of(directory / name)) for name in names if os.path.isfile(directory / name))
 
 
-def _small(chunks: Iterable[bytes]) -> bytes:
+def _read_with_limit(chunks: Iterable[bytes]) -> bytes:
     return b"".join(islice(chunks, _LARGEST_LIST // archive.CHUNK))
 
 
-def _digest(chunks: Iterable[bytes]) -> str:
+def _hash_chunks(chunks: Iterable[bytes]) -> str:
     digest = hashlib.sha256()
     for chunk in chunks:
         digest.update(chunk)
     return digest.hexdigest()
 
 
-def _digest_of(path: Path) -> str:
+def _hash_file(path: Path) -> str:
     try:
         with open_regular(path) as file:
             return stream_sha256(file)
@@ -185,13 +185,13 @@ def _digest_of(path: Path) -> str:
         raise BackupError(f"{path}: cannot be read: {error.strerror}", "move it away") from error
 
 
-def _inside(target: Path, name: str) -> Path:
+def _resolve_inside(target: Path, name: str) -> Path:
     if not (target / name).resolve().is_relative_to(target.resolve()):
         raise BackupError(f"{target / name}: a link leads out of {target}", "remove it, or choose another directory")
     return target / name
 
 
-def _place(path: Path, chunks: Iterable[bytes], expected: str) -> None:
+def _write_verified(path: Path, chunks: Iterable[bytes], expected: str) -> None:
     """Write a file, which appears only with the expected digest: the bundle may have changed since it was verified."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=path.parent, prefix=files.TEMPORARY) as directory:
@@ -199,6 +199,6 @@ def _place(path: Path, chunks: Iterable[bytes], expected: str) -> None:
         with staged.open("wb") as file:
             os.fchmod(file.fileno(), 0o600)
             file.writelines(chunks)
-        if _digest_of(staged) != expected:
+        if _hash_file(staged) != expected:
             raise BackupError(f"{path.name} changed while the bundle was unpacked", COPY_AGAIN)
         staged.replace(path)

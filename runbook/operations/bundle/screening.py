@@ -32,24 +32,28 @@ _HINT = (
 
 def require_no_secrets(members: Iterable[Member]) -> None:
     """Raise BackupError if a file of a backup may contain a secret, or cannot be examined. No value is shown."""
-    if found := [f"{member.name}: {text}" for member in members for text in _objections(member)]:
-        raise BackupError("\n".join(["a bundle is not encrypted, and would expose:", *found]), _HINT)
+    if risks := [f"{member.name}: {text}" for member in members for text in _describe_secrets(member)]:
+        raise BackupError("\n".join(["a bundle is not encrypted, and would expose:", *risks]), _HINT)
 
 
-def _objections(member: Member) -> list[str]:
+def _describe_secrets(member: Member) -> list[str]:
+    """Describe each place in a package, ZooKeeper's archive or a parameter file that may hold a secret."""
     try:
         if member.name.startswith(entry_name("packages/")):
-            return list(_of_package(member))
+            return list(_screen_package(member))
         if member.name.startswith(entry_name("zookeeper/")):
-            return list(_of_zookeeper(member))
+            return list(_screen_zookeeper(member))
         if member.name.startswith("parameters/"):
-            return [f"a secret in {place}" for place in _places(_parsed(b"".join(member.chunks())))]
+            return [
+                f"a secret in {place}" for place in _find_secret_places(_parse_json_or_yaml(b"".join(member.chunks())))
+            ]
     except (ValueError, EOFError, yaml.YAMLError, tarfile.TarError, zlib.error):
         return ["a file that cannot be searched for secrets"]
     return []
 
 
-def _of_package(member: Member) -> Iterator[str]:
+def _screen_package(member: Member) -> Iterator[str]:
+    """Yield a text if a rebuilt RPM has files that were edited on its host, and so may hold secrets."""
     start = bytearray()
     for chunk in member.chunks():
         start += chunk
@@ -60,8 +64,8 @@ def _of_package(member: Member) -> Iterator[str]:
         yield f"files that were edited on its host: {first(paths, 10)}"
 
 
-def _of_zookeeper(member: Member) -> Iterator[str]:
-    """Administrators write `-Dzookeeper.DigestAuthenticationProvider.superDigest=…` into its scripts."""
+def _screen_zookeeper(member: Member) -> Iterator[str]:
+    """Name each file of ZooKeeper's archive that assigns a secret, such as `superDigest=…` in a script."""
     with ChunkReader(iter(member.chunks())) as stream, tarfile.open(fileobj=stream, mode="r|*") as archive:
         for item in archive:
             content = None if item.name.endswith(".jar") or not item.isreg() else archive.extractfile(item)
@@ -69,7 +73,7 @@ def _of_zookeeper(member: Member) -> Iterator[str]:
                 yield f"a secret in {item.name}"
 
 
-def _parsed(content: bytes) -> object:
+def _parse_json_or_yaml(content: bytes) -> object:
     try:
         return json.loads(content)
     except ValueError:
@@ -82,7 +86,7 @@ def _is_named_secret(section: str, name: str, value: object) -> bool:
     return section in ("env", "labels") and isinstance(value, str) and words.may_be_secret_pair(name, value)
 
 
-def _places(data: object, place: str = "", earlier: Sequence[str] | None = None) -> Iterator[str]:
+def _find_secret_places(data: object, place: str = "", earlier: Sequence[str] | None = None) -> Iterator[str]:
     """Yield the place of each value that may be a secret. `earlier`: preceding list items.
 
     The rules are stricter than those of an export, whose files the operator reads before they leave the machine.
@@ -94,11 +98,11 @@ def _places(data: object, place: str = "", earlier: Sequence[str] | None = None)
             if _is_named_secret(section, name, value):
                 yield inner
             else:
-                yield from _places(value, inner)
+                yield from _find_secret_places(value, inner)
     elif isinstance(data, list):
         texts: list[str] = []
         for index, item in enumerate(data):
-            yield from _places(item, f"{place}[{index}]", texts)
+            yield from _find_secret_places(item, f"{place}[{index}]", texts)
             texts += [item] if isinstance(item, str) else []
     elif isinstance(data, str) and literals.spans(data, (), earlier, strict=True):
         yield place

@@ -65,7 +65,7 @@ def lacks_of(backup: Backup) -> dict[str, str]:
 
 
 def repository(members: list[Member], scratch: Path) -> list[Member]:
-    """Return the metadata that makes a yum repository of the packages. Raises BackupError and OSError."""
+    """Build yum metadata for the packages in `scratch`, and return its files. Raises BackupError and OSError."""
     if shutil.which("createrepo_c") is None:
         raise BackupError("createrepo_c is not installed", "install it (Debian: createrepo-c), or use --no-repository")
     directory = scratch / "packages"
@@ -76,7 +76,7 @@ def repository(members: list[Member], scratch: Path) -> list[Member]:
                 file.writelines(member.chunks())
     # yum 3 cannot read zstd, the default from createrepo_c 1.0 on.
     options = "--quiet", "--no-database", "--simple-md-filenames", "--general-compress-type=gz"
-    warnings = _call("createrepo_c", *options, str(directory), hint="use another backup")
+    warnings = _run_program("createrepo_c", *options, str(directory), hint="use another backup")
     # It leaves out what it cannot read, with exit status 0. It also warns without cause where rpm is not installed.
     with gzip.open(directory / "repodata/primary.xml.gz") as primary:
         listed = {location.get("href") for location in ElementTree.parse(primary).iterfind("{*}package/{*}location")}
@@ -86,7 +86,9 @@ def repository(members: list[Member], scratch: Path) -> list[Member]:
 
 
 def locked_wheels(scratch: Path) -> Path:
-    """Return a directory with the runbook's wheel and the locked ones that it needs, for this Python and system.
+    """Build a directory in `scratch` with the runbook's wheel and its locked dependencies, and return it.
+
+    The wheels are those for this Python and system.
 
     Raises BackupError unless the runbook runs from a checkout and pip can reach its index, and for a wheel whose
     SHA-256 is not in the lock.
@@ -96,13 +98,15 @@ def locked_wheels(scratch: Path) -> Path:
         raise BackupError("the runbook does not run from a checkout, which has requirements.lock", hint)
     # Without -P, Python would run a pip.py in the current directory.
     pip = sys.executable, "-Pm", "pip", "--quiet", "--disable-pip-version-check"
-    _call(*pip, "wheel", "--no-deps", "--no-build-isolation", "-w", str(directory), str(_source(scratch)), hint=hint)
+    _run_program(
+        *pip, "wheel", "--no-deps", "--no-build-isolation", "-w", str(directory), str(_copy_source(scratch)), hint=hint
+    )
     (own,) = directory.iterdir()
     # pip chooses among the pins. With their hashes it would refuse the runbook's wheel, so they are compared below.
     locked = lock.read_text(encoding="utf-8")
     (pins := scratch / "pins.txt").write_text(re.sub(r"\s*\\\n\s*--hash=\S+", "", locked), encoding="utf-8")
     wanted = f"{own}[{','.join(EXTRAS)}]"
-    _call(*pip, "download", "--only-binary=:all:", "-c", str(pins), "-d", str(directory), wanted, hint=hint)
+    _run_program(*pip, "download", "--only-binary=:all:", "-c", str(pins), "-d", str(directory), wanted, hint=hint)
     others = sorted(set(directory.iterdir()) - {own})
     if unknown := [path.name for path in others if f"--hash=sha256:{file_sha256(path)}" not in locked]:
         raise BackupError(f"{lock} does not have the SHA-256 of {first(unknown, 5)}", "check pip's index and the lock")
@@ -110,8 +114,8 @@ def locked_wheels(scratch: Path) -> Path:
     return directory
 
 
-def _source(scratch: Path) -> Path:
-    """Return a copy of the checkout's package: setuptools writes into what it builds, and reuses what it finds."""
+def _copy_source(scratch: Path) -> Path:
+    """Copy the package into `scratch`, and return the copy: setuptools writes into its source, and reuses files."""
     source = scratch / "source"
     shutil.copytree(_PACKAGE, source / "runbook", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "README.md"):
@@ -134,7 +138,7 @@ def below(name: str, directory: Path) -> Iterator[Member]:
             yield from below(inner, path) if path.is_dir() else [Member.of_file(inner, path)]
 
 
-def _call(*command: str, hint: str) -> str:
+def _run_program(*command: str, hint: str) -> str:
     """Run a program, and return its standard error. Raises BackupError if it fails."""
     done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
     message = mask(done.stderr.strip())[-1000:]

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from runbook.errors import ParameterError
-from runbook.operations.bundle.screening import _places
+from runbook.operations.bundle.screening import _find_secret_places
 from runbook.remote.diff import unified_diff
 from runbook.secrets import mask, mask_message, redact, redaction, register
 from runbook.secrets.recognition import may_hold_secret
@@ -63,7 +63,7 @@ def load(field: str, value: object) -> Site:
 def test_a_guess_loads_is_masked_and_warns(field: str, value: Any, secret: str) -> None:
     name = field.rpartition(".")[2]
     assert may_hold_secret(name, value)
-    assert list(_places(parameters(field, value))), "a bundle would have the file as it is"
+    assert list(_find_secret_places(parameters(field, value))), "a bundle would have the file as it is"
     load(field, value)
     site = load(field, value)  # the value is known now
     (warning,) = site.warnings()

@@ -92,7 +92,7 @@ def test_a_wheel_that_is_not_locked_is_refused(tmp_path: Path, monkeypatch: pyte
         (tmp_path / "wheels" / ("click-8.whl" if "download" in command else "runbook-1.whl")).write_text("a wheel")
         return ""
 
-    monkeypatch.setattr(sources, "_call", pip)
+    monkeypatch.setattr(sources, "_run_program", pip)
     with pytest.raises(BackupError, match=r"does not have the SHA-256 of click-8\.whl"):
         sources.locked_wheels(tmp_path)
     assert {Requirement(line).name for line in (tmp_path / "pins.txt").read_text().splitlines()} > {"click", "pandas"}
@@ -103,7 +103,7 @@ def test_pip_is_not_taken_from_the_current_directory(tmp_path: Path, monkeypatch
     (tmp_path / "pip.py").write_text("open('ran', 'w').close()\nraise SystemExit(1)\n")
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
-    monkeypatch.setattr(sources, "_source", lambda scratch: "--no-such-option")  # ends pip before it builds
+    monkeypatch.setattr(sources, "_copy_source", lambda scratch: "--no-such-option")  # ends pip before it builds
     with pytest.raises(BackupError, match="pip failed with exit status"):
         sources.locked_wheels(tmp_path)
     assert not (tmp_path / "ran").exists()
