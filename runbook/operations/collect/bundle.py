@@ -46,7 +46,7 @@ class Bundle:
             path.write_text(text, encoding="utf-8")
 
     def add(self, host: str, output: SourceOutput, text: str) -> None:
-        """Write the output of a source as `text`, which has no secrets, and note what is missing."""
+        """Write a source's output, masked as `text`, to the host's directory. Add to `notes` why it is incomplete."""
         name = f"{host}/{output.name}"
         notes = [f"the first {output.cut:,} bytes were cut"] if output.cut else []
         notes += ["ended by its time-out"] if output.timed_out else []

@@ -38,7 +38,7 @@ MEGABYTE = 1_000_000
 
 @dataclass(frozen=True)
 class Collected:
-    """What one host contributed to a bundle."""
+    """The findings and incidents of one host, or the `error` that prevented collecting from it."""
 
     host: str
     findings: Sequence[Finding]
@@ -96,7 +96,7 @@ class CollectDiagnostics(Operation):
         extent = replace(self._extent, until=min(self._extent.until, int(time.time()) + 1))
         self.site.missing_secrets()  # resolves all secrets, so that they are masked
         bundle = Bundle.begin(self.directory)
-        collected = self._gather(bundle, extent)
+        collected = self._gather_all(bundle, extent)
         happened = sorted((item for host in collected for item in host.incidents), key=lambda item: item.first)
         answering = [host.host for host in collected if not host.error]
         self._findings = (
@@ -112,7 +112,7 @@ class CollectDiagnostics(Operation):
         begin, end = (datetime.fromtimestamp(moment, UTC).isoformat() for moment in period)
         errors = {host.host: host.error for host in collected if host.error}
         bundle.close({"site": self.site.name, "since": begin, "until": end, "hosts": names, "unreachable": errors})
-        table = _table(bundle, collected, files)
+        table = _build_host_table(bundle, collected, files)
         if len(errors) == len(names):
             message = f"no host answered; {bundle.directory} has only what this machine could read"
             raise CheckFailed(message, "check the network and the SSH key: runbook check SITE", result=table)
@@ -128,11 +128,15 @@ class CollectDiagnostics(Operation):
         """Return the causes of what is wrong now, then the known failures in the logs in the order of time."""
         return Findings(self.site.name, self._findings)
 
-    def _gather(self, bundle: Bundle, extent: Extent) -> list[Collected]:
-        """Collect from all hosts at once, and list the znodes meanwhile. Only errors of this machine are raised."""
+    def _gather_all(self, bundle: Bundle, extent: Extent) -> list[Collected]:
+        """Write all hosts' files, the parameters and the znode list to `bundle`, and return each host's result.
+
+        All are collected at once. Only errors of this machine are raised.
+        """
         ended: list[str] = []
 
         def gather(host: HostParameters | None) -> Collected | None:
+            """Collect from one host; for None, write the cluster's files instead."""
             if host is None:
                 bundle.write("cluster/parameters.json", f"{self.site.to_json()}\n")
                 bundle.write("cluster/znodes.txt", masked("znodes.txt", znodes.listing(self.site)))
@@ -145,6 +149,7 @@ class CollectDiagnostics(Operation):
         return [result for result in run_concurrently(gather, [None, *extent.hosts], name="collect") if result]
 
     def _gather_host(self, bundle: Bundle, extent: Extent, host: HostParameters) -> Collected:
+        """Run a host's sources, write their masked output to `bundle`, and return its findings and incidents."""
         settings = {
             **variables(self.site, host, extent.since, extent.until),
             **log_directories(self.hosts(), host),
@@ -154,7 +159,7 @@ class CollectDiagnostics(Operation):
         deadline = extent.seconds + gathering.TRANSFER
         output = self.hosts().only(host.name).run(script, deadline=deadline)[host.name]
         if not output.ok:
-            return _unreachable(host.name, output)
+            return _build_unreachable_result(host.name, output)
         parts = []
         for part in gathering.outputs(output.stdout):
             parts.append(replace(part, text=masked(part.name, part.text)))
@@ -164,13 +169,14 @@ class CollectDiagnostics(Operation):
         return Collected(host.name, host_findings, incidents(self.site, host.name, parts, clock))
 
 
-def _unreachable(host: str, output: Output) -> Collected:
+def _build_unreachable_result(host: str, output: Output) -> Collected:
     error = output.failure()
     hint = (output.error.hint if output.error else "") or "log in on its console"
     return Collected(host, [Finding(host, "nothing was collected from the host", error, hint)], error=error)
 
 
-def _table(bundle: Bundle, collected: Sequence[Collected], files: dict[str, int]) -> Table:
+def _build_host_table(bundle: Bundle, collected: Sequence[Collected], files: dict[str, int]) -> Table:
+    """Return a table of each host's state, number and size of files, and known failures."""
     rows = []
     for host in collected:
         own = {name: count for name, count in files.items() if name.startswith(f"{host.host}/")}

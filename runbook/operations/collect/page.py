@@ -1,4 +1,4 @@
-"""`index.html` of a bundle: what stands out, a timeline across all hosts, and links to the files."""
+"""`index.html` of a bundle: the findings, a timeline across all hosts, and links to the files."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ def render(
         findings=tuple(findings),
         incidents=incidents,
         picture=Markup(picture(begin, end, hosts, incidents)),
-        directories=_by_directory(files),
+        directories=_group_by_directory(files),
         notes=notes,
         size=size,
     )
 
 
-def _by_directory(files: Mapping[str, int]) -> dict[str, dict[str, int]]:
+def _group_by_directory(files: Mapping[str, int]) -> dict[str, dict[str, int]]:
     directories: dict[str, dict[str, int]] = {}
     for name, count in files.items():
         directories.setdefault(name.partition("/")[0], {})[name] = count
@@ -56,10 +56,11 @@ def picture(begin: datetime, end: datetime, hosts: Sequence[str], incidents: Seq
     rows = [host for host in hosts if any(incident.host == host for incident in incidents)]
     height = len(rows) * _ROW + 30
     title = "known failures in the logs, by host and time"
-    return svg.picture(title, _LEFT + _WIDTH + 20, height, _parts(begin, end, rows, incidents)) if rows else ""
+    return svg.picture(title, _LEFT + _WIDTH + 20, height, _draw_timeline(begin, end, rows, incidents)) if rows else ""
 
 
-def _parts(begin: datetime, end: datetime, rows: Sequence[str], incidents: Sequence[Incident]) -> Iterator[str]:
+def _draw_timeline(begin: datetime, end: datetime, rows: Sequence[str], incidents: Sequence[Incident]) -> Iterator[str]:
+    """Yield the SVG elements of the timeline: a line per host in `rows`, a mark per failure, and the time axis."""
     span = max(1.0, (end - begin).total_seconds())
     for row, host in enumerate(rows):
         yield svg.text(0, row * _ROW + 14, host)

@@ -69,7 +69,7 @@ def log_directories(hosts: Hosts, host: HostParameters) -> dict[str, str]:
 
 
 def containers_of(hosts: Hosts, host: HostParameters) -> list[DaemonContainer]:
-    """Return the containers of a host's daemons; none if they cannot be read, like `log_directories`."""
+    """Return the containers of a host's daemons; none if they cannot be read, so that the rest is still collected."""
     try:
         containers = daemon_containers(hosts.site, hosts.reading(host.name), host.roles)
     except RunbookError:
@@ -78,7 +78,7 @@ def containers_of(hosts: Hosts, host: HostParameters) -> list[DaemonContainer]:
 
 
 def container_variables(containers: Sequence[DaemonContainer]) -> dict[str, str]:
-    """Return the variables that are different for daemons in these containers."""
+    """Return the sources' variables for daemons in these containers: their names, and ZooKeeper's conf directory."""
     values = {"daemons": " ".join(f"{container.program}:{container.name}" for container in containers)}
     for container in containers:
         if container.zoo_cfg:

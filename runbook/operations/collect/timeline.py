@@ -101,7 +101,7 @@ class HostClock:
 
     @classmethod
     def of(cls, zone: str, ahead: float, until: float) -> HostClock:
-        """`zone` is as `date +%z` prints it, `ahead` in seconds, `until` in seconds since 1970."""
+        """Return a clock. `zone` is as `date +%z` prints it, `ahead` in seconds, `until` in seconds since 1970."""
         offset = datetime.strptime(zone, "%z").utcoffset() or timedelta()
         return cls(timezone(offset), timedelta(seconds=ahead), datetime.fromtimestamp(until, UTC))
 
@@ -154,13 +154,16 @@ def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: Hos
     for source in sources:
         if source.name not in LOGS:
             continue
-        lines = list(_lines(source))
+        lines = list(_split_by_program(source))
         for position, (program, line) in enumerate(lines):
             kind = next((kind for kind in known if program.startswith(kind)), "")
             if not kind or any(part in line for part in _NO_COMPLAINT):
                 continue
             failure = next((cause for cause in known[kind] if cause.pattern and cause.pattern.search(line)), None)
-            if failure is None or (moment := _moment(clock, lines[max(0, position - FRAMES) : position + 1])) is None:
+            if (
+                failure is None
+                or (moment := _find_line_time(clock, lines[max(0, position - FRAMES) : position + 1])) is None
+            ):
                 continue
             known_paths = paths if kind == "zookeeper" else {}
             hint = in_general(failure.hint, {"host": host, "program": program, **known_paths})
@@ -172,12 +175,12 @@ def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: Hos
     return [incident for incident in fullest if len(incident.times) >= incident.failure.at_least]
 
 
-def _moment(clock: HostClock, lines: Sequence[tuple[str, str]]) -> datetime | None:
+def _find_line_time(clock: HostClock, lines: Sequence[tuple[str, str]]) -> datetime | None:
     """Return the time of the last of these lines, or of the nearest one before it that has a time."""
     return next((moment for _, line in reversed(lines) if (moment := clock.read(line))), None)
 
 
-def _lines(source: SourceOutput) -> Iterator[tuple[str, str]]:
+def _split_by_program(source: SourceOutput) -> Iterator[tuple[str, str]]:
     """Yield each line of a log with the name of its program."""
     program = "kernel" if source.name == "kernel.txt" else ""
     for line in source.text.split("\n"):

@@ -23,12 +23,15 @@ def listing(site: Site) -> str:
     """
     try:
         with session_of(site) as zookeeper:
-            return "".join(f"{line}\n" for line in ["bytes children ephemeral changed path", *_lines(zookeeper)])
+            return "".join(
+                f"{line}\n" for line in ["bytes children ephemeral changed path", *_describe_znodes(zookeeper)]
+            )
     except ServiceError as error:
         return f"{error.message}\n"
 
 
-def _lines(zookeeper: KazooClient) -> Iterator[str]:
+def _describe_znodes(zookeeper: KazooClient) -> Iterator[str]:
+    """Yield a line for each znode, level by level, until the next level would exceed `MOST`."""
     paths, count = ["/"], 0
     while paths:  # one level after the other, with all requests of a level at once
         requests = [(path, zookeeper.get_children_async(path, include_data=True)) for path in paths]
