@@ -26,10 +26,12 @@ def accept_losses(ledgers: Sequence[LossLedger], targets: Sequence[str]) -> list
             fitting = [ledger for ledger in ledgers if any(_select_losses(ledger, target))]
         if not fitting:
             names = sorted({loss.name for ledger in ledgers for loss in ledger.unaccepted})
-            raise BackupError(f"no loss fits {target}", f"the unaccepted losses are: {first(names, 10) or 'none'}")
+            raise BackupError(f"no loss matches {target}", f"the unaccepted losses are: {first(names, 10) or 'none'}")
         if len(fitting) > 1:
             sites = ", ".join(ledger.site for ledger in fitting)
-            raise BackupError(f"{target} fits losses of {sites}", "name a parameter file in place of the directory")
+            raise BackupError(
+                f"{target} matches losses of several sites: {sites}", "name a parameter file in place of the directory"
+            )
         (ledger,) = fitting
         if target == STORE and ledger.vanished:
             ledger.vanished.accepted = ledger.vanished.accepted or now

@@ -79,7 +79,7 @@ def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
         try:
             attempt = from_json(files.read(path), RestoreAttempt)
         except (OSError, RecordError, msgspec.MsgspecError) as error:
-            hint = "delete this note of an interrupted restore; `runbook backup list` shows what that restore saved"
+            hint = "delete this file of an interrupted restore; `runbook backup list` shows what that restore saved"
             raise BackupError(f"{path}: cannot be read", hint) from error
         if attempt.path(store) == path:  # not a copy that a file manager has made
             attempts.append(attempt)

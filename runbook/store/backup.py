@@ -129,7 +129,9 @@ class Backup:
         if who := next((who for who, _ in answers if who), None):
             return who
         reason = answers[0][1] if answers else "it is not signed"
-        raise BackupError(f"backup {self.id} has no signature that counts: {reason}", "find out who wrote it")
+        raise BackupError(
+            f"backup {self.id} has no signature from an allowed signer: {reason}", "find out who wrote it"
+        )
 
     def annotate(self, name: str, data: Any) -> None:
         """Write `data`, such as a proof's result, to an unsigned JSON file beside the manifest."""

@@ -244,11 +244,11 @@ def writing(root: Path) -> Iterator[None]:
         raise
     except OSError as error:
         _raise_if_full(root, error)
-        hint = "check its disk and its permissions, then run this again: what is stored is not transferred again"
+        hint = "check its disk and its permissions, then repeat this command: what is stored is not transferred again"
         raise BackupError(f"{root}: cannot be written: {error.strerror}", hint) from error
 
 
 def _raise_if_full(root: Path, error: BaseException | None) -> None:
     if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
         hint = f"make room on that disk of this machine ({os.uname().nodename}), as with `runbook backup prune`"
-        raise StoreFull(f"{root}: cannot be written: {error.strerror}", f"{hint}, then run this again") from error
+        raise StoreFull(f"{root}: cannot be written: {error.strerror}", f"{hint}, then repeat this command") from error

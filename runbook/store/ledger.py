@@ -119,7 +119,7 @@ class LossLedger(msgspec.Struct):
         `volatile` replaces the stored patterns. Raises BackupError if there is a file that cannot be read.
         """
         path = _build_ledger_path(store, site)
-        hint = "repair it, or use the runbook that wrote it; if you move it away, the remaining backups give a new one"
+        hint = "repair it, or use the runbook that wrote it; or move it away, and it is rebuilt from the backups"
         try:
             ledger = from_json(files.read(path), cls)
         except FileNotFoundError:

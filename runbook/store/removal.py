@@ -39,7 +39,7 @@ def remove(
     kept = [backup for backup in readable if backup.id not in names]
     for name in damaged:  # the error may be temporary, and its files may be intact
         if not _has_later_copies(name, readable):
-            hint = f"make another one first, or delete {store.root / 'backups' / name} yourself"
+            hint = f"make a new backup, then prune again; or delete {store.root / 'backups' / name} yourself"
             raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
         _require_no_loss_after(name, ledgers, readable)
     needed = [backup for backup in kept if backup.id in retention.protected or backup.id in retention.last_copies]
@@ -94,7 +94,9 @@ def _require_intact(backups: Sequence[Backup]) -> None:
         unread = {entry.stored: name for name, entry in backup.manifest.entries.items() if entry.stored not in intact}
         if faults := backup.faults(unread.values()):
             message = f"{backup.id}, which no later backup replaces, is damaged: {first(sorted(faults), 3)}"
-            raise BackupError(message, f"make another one first; if that does not help, delete {backup.directory}")
+            raise BackupError(
+                message, f"make a new backup, then prune again; if that does not help, delete {backup.directory}"
+            )
         intact.update(unread)
 
 

@@ -178,7 +178,9 @@ class Store(StoreDirectory):
 
 def _require_empty(root: Path) -> None:
     if not all(name.startswith(files.TEMPORARY) or is_stray(name) for name in os.listdir(root)):
-        raise BackupError(f"{root}: has other files than backups", "name a new or an empty directory")
+        raise BackupError(
+            f"{root}: is not empty, and is not a directory of backups", "name a new or an empty directory"
+        )
 
 
 def _write_format_marker(root: Path) -> None:

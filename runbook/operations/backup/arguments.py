@@ -144,7 +144,7 @@ class BackupSource(OperationArguments):
             return self.backup
         if fixed not in store.ids():
             message = f"{choices.origin} chose the backup {fixed}, which is not in {store.root}"
-            refuse("backup", message, "put it back; or make a new plan, review it, and apply that")
+            refuse("backup", message, "return that backup to the store; or make a new plan, review it, and apply that")
         return fixed
 
     def history(self, site: Site) -> list[Backup]:

@@ -452,7 +452,7 @@ def _build_difference(
 
 def _build_unreadable_row(host: HostParameters, error: RunbookError) -> Difference:
     is_dead = isinstance(error, HostUnreachable)
-    action = "bring the host back or replace it" if is_dead else "repair that, or move the file away"
+    action = "bring the host back or replace it" if is_dead else "fix this error on the host, or move the file away"
     reason = f"{error.message}; {action}, then restore with --hosts {host.name}"
     return Difference(host.name, _name_host_item(host.name), "cannot be read", obstacle=reason)
 

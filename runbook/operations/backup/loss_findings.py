@@ -28,8 +28,8 @@ def report_losses(
     if site.backups.store and site.backups.store.absolute() == store.root:
         place = site.file  # the directory may have other sites too
     if ledger.vanished and not ledger.vanished.accepted:
-        evidence = f"{store.root} has none, not even that of the record {ledger.vanished.record}"
-        hint = "is its disk mounted? If not, move the new store away, and mount it. If they are lost, accept that"
+        evidence = f"{store.root} has no backups, although the record {ledger.vanished.record} saved one there"
+        hint = "if its disk is not mounted, move the new store away, and mount it. If the backups are lost, accept that"
         hint += f": `{accepting_command(place, None)}`"
         yield Finding("", "the earlier backups are gone", evidence, hint, id=STORE_LOST)
     by_item: dict[str, list[StoredLoss]] = defaultdict(list)
@@ -44,7 +44,7 @@ def report_losses(
             if urgent.part in ("data", "database") and not ledger.is_stored(store, urgent):
                 hint += " (before the next backup, `backups.volatile` releases it too)"
         else:
-            hint = "the store has no copy from before it: restore it from another store, or accept the loss"
+            hint = "the store has no copy from before the loss: restore it from another store, or accept the loss"
         accepted = f"all {len(losses)} losses" if len(losses) > 1 else "it"
         hint += f". To accept {accepted}: `{accepting_command(place, losses[-1])}`"
         if alarming:

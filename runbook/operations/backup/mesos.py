@@ -141,7 +141,7 @@ def _require_recovered(leader: MesosMaster) -> None:
     """Raise NoLeader for a master that has restarted or has not read its log yet: it reports no settings at all."""
     if RECOVERED not in leader.metrics():
         message = f"{leader.name} no longer leads, or has not recovered its registry"
-        raise NoLeader(message, "wait until a master leads, and run this again")
+        raise NoLeader(message, "wait until a master leads, then repeat this command")
 
 
 def _describe_settings(settings: Json) -> str:

@@ -210,7 +210,7 @@ class RestoreRun:
         if paths := self.undo.unfinished(part.name):
             hint = f"{hint}; if that is impossible, and apps may start anyway, delete {' '.join(map(str, paths))}"
             return CheckOutcome(False, f"its restore was interrupted, and {cause}", hint=hint)
-        return CheckOutcome(True, f"no interrupted restore is noted; it could not be asked: {cause}")
+        return CheckOutcome(True, f"the store lists no interrupted restore; the part could not be examined: {cause}")
 
     def _ask_at_gates(self, plans: Plans) -> bool:
         """Ask at the gates that this run has not passed, or in a plan record them. Return whether there were any."""

@@ -157,7 +157,9 @@ class Restore(Operation):
         if both := sorted(named.intersection(self.arguments.without)):
             refuse("without", f"{', '.join(both)} is both named and left out", "remove one of the two")
         if {"znodes", "apps"} <= named:
-            refuse("only", "the znodes need a Marathon that is stopped, the apps one that runs", "restore one of them")
+            refuse(
+                "only", "Marathon must be stopped to restore znodes, but running to restore apps", "restore one of them"
+            )
         if bare := [name for name in self.arguments.tables if "." not in name]:
             refuse("tables", f"{bare[0]} names no database", "write DATABASE.TABLE, or use --databases")
 
@@ -196,7 +198,7 @@ class Restore(Operation):
         databases = {*arguments.databases, *(name.partition(".")[0] for name in arguments.tables)}
         if len(databases) > 1:
             message = f"the selected tables are in several databases: {', '.join(sorted(databases))}"
-            refuse("into", message, "restore each with a run and a name of its own")
+            refuse("into", message, "restore each database separately, with its own --into name")
 
     def _explain_before(self) -> str:
         """Describe how `before` is read, and how many backups it skips. Raises ParameterError if it is unusable."""

@@ -155,7 +155,7 @@ class BackUp(Operation):
         self._present = [kind.name for kind in applicable(self.site, self._selection)]
         if missing := [name for name in arguments.only if name not in self._present]:
             hint = f"choose among {', '.join(self._present)}; for data, name the apps with --data"
-            refuse("only", f"there is nothing to save as {', '.join(missing)}", hint)
+            refuse("only", f"the site has nothing to save for the part {', '.join(missing)}", hint)
         chosen = self._selection.named if arguments.only else self._present
         self._chosen = [name for name in self._present if name in chosen and name not in arguments.without]
         if not self._chosen:

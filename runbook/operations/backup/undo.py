@@ -206,7 +206,7 @@ class Undo:
             return
         lacks = {} if failure else saved.manifest.health(part.name).lacks
         if causes := failure or first([f"{item}: {why}" for item, why in lacks.items() if item not in covered], 5):
-            message = f"what clients have written to {part.name} meanwhile cannot be saved, so it is not restored"
+            message = f"{part.name} is not restored, because what clients have written meanwhile cannot be saved"
             raise BackupError(f"{message}: {causes}", "fix the cause, stop those clients, and restore again")
         emit_note(
             Note.detail(f"{part.name} is saved again, with all that its clients had written when they were locked out")

@@ -122,7 +122,7 @@ class UndoOrder:
         if run.dump and (left := tables((run.changed & run.held) - items)):
             self.remarks.append(
                 Note.warning(
-                    f"undoing keeps {first(left, 10)} as after an interrupted run; to get the rows from before that "
+                    f"undoing leaves {first(left, 10)} as an interrupted run left them; to get the earlier rows "
                     f"beside them, restore with --backup {self._name_copy(run, run.dump)} --tables NAMES --into NAME"
                 )
             )

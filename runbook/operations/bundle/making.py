@@ -109,4 +109,4 @@ def _read_verified(member: Member) -> Iterator[bytes]:
         digest.update(chunk)
         yield chunk
     if digest.hexdigest() != member.sha256:
-        raise BackupError(f"{member.name} changed while the bundle was written", "run this again")
+        raise BackupError(f"{member.name} changed while the bundle was written", "repeat this command")

@@ -133,7 +133,7 @@ class SoftwareBundle:
                 _write_verified(paths[name], [content], sha256(content))
         except OSError as error:
             raise BackupError(
-                f"{target}: cannot be written: {error.strerror}", "make room, and run this again"
+                f"{target}: cannot be written: {error.strerror}", "make room, then repeat this command"
             ) from error
         return len(new)
 

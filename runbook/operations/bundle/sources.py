@@ -95,7 +95,7 @@ def locked_wheels(scratch: Path) -> Path:
     """
     checkout, directory, hint = _PACKAGE.parent, scratch / "wheels", "use --wheels DIR, or --no-wheels"
     if not (lock := checkout / "requirements.lock").is_file():
-        raise BackupError("the runbook does not run from a checkout, which has requirements.lock", hint)
+        raise BackupError("cannot collect the wheels: the runbook is not in a checkout with requirements.lock", hint)
     # Without -P, Python would run a pip.py in the current directory.
     pip = sys.executable, "-Pm", "pip", "--quiet", "--disable-pip-version-check"
     _run_program(

@@ -13,7 +13,7 @@ from runbook.operations.collect.timeline import Incident
 def of_host(host: str, sources: Iterable[SourceOutput]) -> Iterator[Finding]:
     """Yield a finding if sources of the bundle timed out."""
     if late := [source.name for source in sources if source.timed_out]:
-        hint = "a hanging program may be the cause of the outage; raise source_seconds if the host is only slow"
+        hint = "a hanging program may be the cause of the outage; increase source_seconds if the host is only slow"
         yield Finding(host, "some sources did not end in time", first(late, 5), hint, Severity.WARNING)
 
 

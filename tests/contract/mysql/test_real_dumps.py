@@ -350,7 +350,7 @@ def test_table_that_loads_wrongly_keeps_its_database_as_it_is(bench: Bench, monk
     bench.sql("DELETE FROM `-empty`.t")
     failures = bench.restore(backup)
     assert sorted(failures) == ["table shop.item", "table shop.later", "table shop.sale"]
-    assert failures["table shop.item"].endswith("like all of its database, because of table shop.sale")
+    assert failures["table shop.item"].endswith("like its whole database, because table shop.sale failed")
     assert bench.changed_since(changed) == {}
     outcome = bench.part().prove(backup)
     assert not outcome.holds

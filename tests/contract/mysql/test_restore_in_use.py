@@ -378,7 +378,7 @@ def test_undoing_a_rerun_keeps_the_commits_to_a_table_that_the_first_run_replace
     assert "database: replaced: table bank.ledger\ndatabase: dropped: table bank.later\n" in output
     bank.sql("INSERT INTO ledger VALUES (2)")
     bank.restore()
-    [earlier] = re.findall(r"--backup (\S+)", bank.noted("undoing keeps"))
+    [earlier] = re.findall(r"--backup (\S+)", bank.noted("undoing leaves"))
     bank.undo()
     assert bank.values(LEDGER) == {100, 2}
     bank.restore(Store.open(bank.bench.store).backup(earlier))

@@ -197,7 +197,7 @@ def test_nothing_is_removed_while_the_last_backup_is_damaged(store: Store) -> No
 
 
 def test_directories_that_are_not_safe_are_refused(store: Store, tmp_path: Path) -> None:
-    with pytest.raises(BackupError, match="has other files"):
+    with pytest.raises(BackupError, match="is not empty"):
         Store.create(tmp_path)
     with store.writer("test", Recipients()), pytest.raises(BackupError, match="another command"):
         store.remove([])

@@ -213,7 +213,9 @@ def test_a_name_does_not_accept_the_losses_of_two_sites(store: Store) -> None:
     for site in ("test", "other"):
         back_up(store, 2, site=site, orders=9000)
         back_up(store, 1, site=site, orders=20)
-    assert "fits losses of other, test" in command("prune", store, "--accept-loss", "shop.orders").output
+    assert (
+        "matches losses of several sites: other, test" in command("prune", store, "--accept-loss", "shop.orders").output
+    )
 
 
 def test_a_table_that_fills_again_ends_the_warning_but_not_the_protection(store: Store) -> None:

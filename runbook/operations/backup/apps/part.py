@@ -318,7 +318,7 @@ def _adapt_to_marathon(
             )
         ports = service_ports.successors(app.definition, existing, holders, reserved)
         notes += (
-            Note.warning(f"{app.id} gets the service port {new}: {holders[old]} has its {old}")
+            Note.warning(f"{app.id} gets the service port {new}: {holders[old]} now uses its port {old}")
             for old, new in ports.items()
         )
         definition = service_ports.replaced(marathon.sendable(app.definition, existing), ports)

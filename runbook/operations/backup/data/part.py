@@ -38,7 +38,9 @@ RESTORE_DATA = "restore-data"
 """The gate before the data directory of an app is moved aside, and replaced by that of a backup."""
 
 _FINISH = "finish the interrupted restore"
-ATTRIBUTES_DIFFER = "its files are restored, but not all ACLs and extended attributes: check that its disk has them"
+ATTRIBUTES_DIFFER = (
+    "its files are restored, but not all ACLs and extended attributes: check that its disk supports them"
+)
 
 
 @dataclass
@@ -261,7 +263,7 @@ class DataPart(RestorablePart):
 
     def _require_finished(self, backup: Backup, directory: AppDirectory) -> None:
         if backup.entry(directory.entry).facts.get("unfinished"):
-            message = f"backup {backup.id} has {directory} from the middle of a restore"
+            message = f"backup {backup.id} saved {directory} while it was half restored"
             raise BackupError(message, "name an earlier backup with --backup")
 
     def _list_gaps(self, backup: Backup) -> list[str]:
@@ -322,7 +324,9 @@ class DataPart(RestorablePart):
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
             mounts = directory.mounts(self.hosts)
             if used := [mount for mount in mounts if overlap(mount, directory.path)]:
-                return CheckOutcome(False, f"a running container has {used[0]}", hint="stop it", final=True)
+                return CheckOutcome(
+                    False, f"a running container mounts {used[0]}", hint="stop that container", final=True
+                )
             return CheckOutcome(True, f"no task of {', '.join(names)}, and no container with the directory")
 
         return Precondition(f"nothing writes to {directory}", evaluate)

@@ -144,7 +144,9 @@ class DatabasePart(RestorablePart):
         loaded = f"a scratch server loaded {plural(len(counts), 'table')} with {plural(sum(counts), 'row')}, {verdict}"
         limits = comparison.limits()
         if left.reworded:
-            limits.append(f"definitions that it prints in other words: {first(list(map(str, left.reworded)), 10)}")
+            limits.append(
+                f"definitions that the scratch server words differently: {first(list(map(str, left.reworded)), 10)}"
+            )
         return CheckOutcome(True, "; ".join([loaded, *limits]))
 
     def needs(self, backup: Backup) -> list[str]:
@@ -247,7 +249,7 @@ class DatabasePart(RestorablePart):
                 plan = clearance.renew()
         with SqlConsole(self._server) as console:
             clients = self._names.of(connections(console)) or "none is connected at this moment"
-        message = f"clients keep changing what differs from the backup, and no table was replaced: {clients}"
+        message = f"no table was replaced, because clients keep changing the items to restore: {clients}"
         raise StepFailed(message, "stop the apps that write there, and disable the events that do; then restore again")
 
     def _switch_if_current(
@@ -312,7 +314,7 @@ class DatabasePart(RestorablePart):
                         _emit_warning(f"{key.child.path} refers to {parent.path}, which does not exist")
                     elif key.child in self._reader.fatal or parent in self._reader.fatal:
                         _emit_warning(
-                            f"rows of {key.child.path} without a parent are not counted: reading them ends the server"
+                            f"rows of {key.child.path} without a parent are not counted: reading crashes the server"
                         )
                     elif text := _describe_orphans(console, parent, key):
                         _emit_warning(text)

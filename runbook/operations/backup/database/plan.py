@@ -292,7 +292,7 @@ class DatabaseComparison:
         if stale := stale_grants(self._accounts, [*self._saved.items, *self._current]):
             limits.append(
                 Note.warning(
-                    f"grants on what neither the backup nor the server has may be left out: {first(stale, 10)}"
+                    f"grants on objects that neither the backup nor the server has may be skipped: {first(stale, 10)}"
                 )
             )
         return limits + self._saved.limits(list(self._wanted.values()))

@@ -73,7 +73,7 @@ class DatabaseRestore:
         causes = {item.database: item for item in sorted(self._failures, reverse=True) if item.database in in_use}
         for item in plan.touched - self._failures.keys():
             if cause := causes.get(item.database):
-                self._failures[item] = f"it is left as it is, like all of its database, because of {cause}"
+                self._failures[item] = f"it is left as it is, like its whole database, because {cause} failed"
         self.plan = plan.without(self._failures.keys(), causes.keys())
 
     @contextmanager

@@ -126,7 +126,7 @@ class TableSwitch:
         for item, state in plan.loaded.items():
             for clause in key_clauses(state):
                 if other := taken.get((item.database, clause.name.lower())):
-                    self._record_missing_key(item, f"{other} has one named {clause.name}")
+                    self._record_missing_key(item, f"{other} already has a key named {clause.name}")
                 else:
                     parent = self._places.get(clause.parent, clause.parent)
                     yield _Step("key", _build_alter_statement(state, f"ADD {clause.referring_to(parent)}"), item)

@@ -95,7 +95,7 @@ class RegistryRepair:
                     self._directory.write(manifest.digest, [manifest.content])
             registry.manifest(name.repository, manifest.digest)
         if self._fetch_current_digest(image) not in (None, image.current, image.digest):
-            raise StepFailed(f"{name} was pushed during the restore, and is kept", "run this again")
+            raise StepFailed(f"{name} was pushed during the restore, and is kept", "repeat this command")
         registry.copy(self._saved, image.manifests[0], name.reference, self._copied)
 
     def _fetch_current_digest(self, image: ImageDrift) -> str | None:

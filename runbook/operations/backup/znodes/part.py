@@ -259,7 +259,7 @@ class MarathonZnodes(RestorablePart):
             if length := tree.refused_size(parsed(backup.chunks(ENTRY))):
                 hint = f"set -Djute.maxbuffer well above {length} in java.env on all members; restart {KEEP_QUORUM}"
                 return CheckOutcome(False, f"a saved znode of {size(length)} is too large", hint=hint, final=True)
-        return CheckOutcome(True, "no ACL and no size is in the way")
+        return CheckOutcome(True, "no ACL and no size limit prevents the restore")
 
     def _build_stopped_precondition(self) -> Precondition:
         # The session of an instance that was killed lasts up to 40 s.

@@ -140,7 +140,7 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
         try:
             client.start(SESSION)
             if client.get_children("/") != ["zookeeper"]:
-                raise StepFailed(f"{host.name}: the server at port {port} is not empty", "run this again")
+                raise StepFailed(f"{host.name}: the server at port {port} is not empty", "repeat this command")
             yield client
         except (KazooException, KazooTimeoutError) as error:
             raise ServiceError(f"{host.name}: {label}: {type(error).__name__} {error}".rstrip()) from error

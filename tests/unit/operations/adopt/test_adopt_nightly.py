@@ -137,7 +137,7 @@ def test_a_corrected_login_leaves_the_app_alone_and_survives_adopting_again(clus
         (":", "--backups s3://bucket", "is a URL"),
         (":", "--backups .", "would contain the key"),
         (":", "--to missing/mine.yml", "cannot be written"),
-        ("mkdir store; touch store/notes", ALL, "has other files than backups"),
+        ("mkdir store; touch store/notes", ALL, "is not empty, and is not a directory of backups"),
         ("touch file", "--backups file/store", "not a directory in which you can write"),
         ("mkdir -m 755 mine.secrets", "--copy-secrets", "other users have access"),
         ("mkdir -m 700 mine.secrets; touch mine.secrets/backup.key", ALL, "one key of age"),

@@ -206,7 +206,7 @@ def test_a_store_that_is_gone_raises_the_alarm_after_the_backup(cluster: dict[st
     Store.create(Path("backups"))  # as a run that was interrupted leaves it
     with pytest.raises(BackupError, match="the earlier backups are gone") as raised:
         back_up()
-    assert "is its disk mounted?" in raised.value.hint
+    assert "if its disk is not mounted" in raised.value.hint
     assert store().find().manifest.complete
     with pytest.raises(BackupError, match="the earlier backups are gone") as raised:
         back_up()
@@ -841,7 +841,7 @@ def test_a_damaged_backup_is_refused_before_any_change(cluster: dict[str, str]) 
         ({"of_site": "another"}, "no complete backup of another"),
         ({"signers": "signers"}, "it is not signed"),
         ({"only": "parameters"}, "a restore does not write parameters"),
-        ({"only": "znodes", "apps": "web"}, "a Marathon that is stopped"),
+        ({"only": "znodes", "apps": "web"}, "Marathon must be stopped"),
         ({"apps": "web", "without": "apps"}, "both named and left out"),
         ({"tables": "orders"}, "orders names no database"),
         ({"hosts": "node9"}, "no host node9"),

@@ -414,7 +414,7 @@ def test_a_service_port_that_another_app_has_got_is_replaced_by_one_that_nobody_
     backup = apps.save()
     apps.fake.apps.clear()
     apps.put("/new", ports=[10000])
-    assert "/a gets the service port 10002: /new has its 10000" in apps.part().plan(backup).notes
+    assert "/a gets the service port 10002: /new now uses its port 10000" in apps.part().plan(backup).notes
     apps.restore(backup)
     assert [app["portDefinitions"][0]["port"] for app in apps.fake.sent] == [10002, 10001]
 

@@ -461,7 +461,7 @@ def test_restore_is_refused_while_a_container_has_the_directory(
     server.program(
         "docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo {quote(inspected)}; fi"
     )
-    with pytest.raises(CheckFailed, match="a running container has"):
+    with pytest.raises(CheckFailed, match="a running container mounts"):
         restored(part, backup)
 
 
@@ -746,7 +746,7 @@ def test_half_a_switch_is_no_backup(part: DataPart, second: Path, backup: Backup
     half = saved(part, tmp_path / "store")
     summary = half.manifest.parts["data"]
     assert (summary["unfinished"], summary["apps"], list(summary["lacks"])) == (True, [], [f"data node2:{second}"])
-    with pytest.raises(BackupError, match="from the middle of a restore"):
+    with pytest.raises(BackupError, match="while it was half restored"):
         DataPart(part.hosts, BackupSelection()).plan(half)
     (fleet["node2"].home / "bin/mv").unlink()
     assert list(summaries(restored(part, backup)).values()) == ["finish the interrupted restore", "create"]
