@@ -11,7 +11,7 @@ from runbook.errors import RunbookError
 from runbook.facts.system import Platform, loopback_names
 from runbook.findings import Finding
 from runbook.services.common.rules.daemon import ROLLOUT
-from runbook.services.zookeeper.config import BOM, member_differences, myid_path, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.config import BOM, ZooCfg, member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, is_directory
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
 from runbook.services.zookeeper.rules.log_causes import MYID_MISSING, SOURCE
@@ -92,17 +92,20 @@ def zoo_cfg(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 
 def _describe_wrong_members(member: ZooKeeperDaemon) -> Iterator[str]:
-    """Describe each `server.N` line that differs from the parameters, naming the hosts with another line."""
-    site, config = member.site, member.report.member.config
-    differences = member_differences(config.servers, server_lines(site), site.zookeeper.client_port, config.machine)
-    for key, (current, desired) in differences.items():
+    """Describe each `server.N` line that differs from the parameters, naming the hosts where it is right."""
+    site = member.site
+
+    def find_differences(config: ZooCfg) -> dict[str, tuple[str, str]]:
+        return member_differences(config.servers, server_lines(site), site.zookeeper.client_port, config.machine)
+
+    for key, (current, desired) in find_differences(member.report.member.config).items():
         if not current:
             yield f"no {key}"
             continue
         others = []
         for host in site.having("zookeeper"):
             with suppress(RunbookError):  # the findings about that host show it
-                if HostMember(site, member.cluster.host(host.name)).config.servers.get(key) != current:
+                if key not in find_differences(HostMember(site, member.cluster.host(host.name)).config):
                     others.append(host.name)
         place = f" (as on {', '.join(others)})" if others else ""
         yield f"{key}={current}, expected {desired or 'none'}{place}"

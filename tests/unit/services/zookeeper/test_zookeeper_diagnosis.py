@@ -335,6 +335,8 @@ def test_members_that_differ_are_listed(member: Member) -> None:
     assert finding.cause == "the list of members is wrong"
     expected = "has server.2=198.51.100.99:2888:3888, expected 198.51.100.12:2888:3888 (as on node1, node2)"
     assert expected in finding.evidence
+    also_wrong = member.with_cfg(text.replace("server.2=198.51.100.12", "server.2=198.51.100.98"))
+    assert "(as on" not in member.finding(member.with_cfg(other), *ALL, others=also_wrong).evidence
     fewer = text.replace("server.3=198.51.100.13:2888:3888\n", "") + "server.4=198.51.100.14:2888:3888\n"
     finding = member.finding(member.with_cfg(fewer), *QUORUM)
     assert "has no server.3; server.4=198.51.100.14:2888:3888, expected none" in finding.evidence
