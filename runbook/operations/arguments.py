@@ -16,13 +16,14 @@ from runbook.site.arguments import NOTEBOOK, ArgumentsT, InputFile, above_zero, 
 from runbook.site.values import refusal
 
 
-def _previous_file(value: object) -> str:
+def _require_file_name(value: object) -> str:
+    """Return the value of `previous` if it is a non-empty string; otherwise raise a `refusal`."""
     if not value or not isinstance(value, str):
         raise refusal("no file is named", "name a copy of the parameter file from before the change: -p previous=FILE")
     return value
 
 
-PreviousFile = Annotated[InputFile, BeforeValidator(_previous_file)]
+PreviousFile = Annotated[InputFile, BeforeValidator(_require_file_name)]
 """The name of the parameter file from before a change; `previous_site` reads it."""
 
 
@@ -41,7 +42,7 @@ class Validation:
 
     @staticmethod
     def model(kind: type[ArgumentsT], given: Mapping[str, object]) -> ArgumentsT:
-        """Return values that name no hosts as an instance of a model. Raises ParameterError."""
+        """Validate arguments that name no hosts against the model `kind`, and return it. Raises ParameterError."""
         return validated(kind, given)
 
     def refuse(self, name: str, message: str, hint: str) -> None:
@@ -49,7 +50,7 @@ class Validation:
         self.problems.append(Problem(NOTEBOOK, 0, name, message, hint))
 
     def number(self, name: str, value: object) -> float:
-        """Return a value that must be a number above 0."""
+        """Return `value` if it is a number above 0. Otherwise add a problem, and return 0."""
         try:
             return above_zero(value)
         except PydanticCustomError as error:
@@ -59,7 +60,10 @@ class Validation:
     def hosts(
         self, name: str, value: object, known: Sequence[HostParameters], noun: str = "host", *, required: bool = False
     ) -> list[HostParameters]:
-        """Return the hosts named in a list or comma-separated string. Messages call a `known` host `noun`."""
+        """Return the `known` hosts named in a list or comma-separated string. If invalid, add a problem and return [].
+
+        `noun` is the word for a `known` host in messages.
+        """
         try:
             return list(named_hosts(name, value, known, noun, required=required))
         except PydanticCustomError as error:
@@ -78,7 +82,7 @@ def previous_site(site: Site, file: object) -> Site:
     """
     with Validation() as validation:
         try:
-            _previous_file(file)
+            _require_file_name(file)
         except PydanticCustomError as error:
             validation.add("previous", error)
     previous = Site.load(from_notebook(str(file)))

@@ -1,4 +1,4 @@
-"""Whether every daemon is part of the cluster, as an operation requires before it takes one away."""
+"""Check that every daemon is part of the cluster, which an operation requires before it stops one."""
 
 from __future__ import annotations
 

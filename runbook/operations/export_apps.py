@@ -1,4 +1,4 @@
-"""The methods of the notebook `export_apps`."""
+"""Export Marathon's apps for Kubernetes or Compose: the sections of the notebook `export_apps`."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class ExportApps(Operation):
             if ids
         ]
         rows += [("", "", sentence, "note", "all") for sentence in self._report.differences.values()]
-        return self._table(rows, ["risk", "cause", "meaning", "state", "apps"])
+        return self._build_table(rows, ["risk", "cause", "meaning", "state", "apps"])
 
     @section("2", "What is not exact")
     def remarks(self) -> Table:
@@ -80,7 +80,7 @@ class ExportApps(Operation):
                 rows.append((item.id, remark.field, remark.treatment, state, remark.reason, remark.hint, remark.cause))
         order = [cause.name for cause in self._report.causes]
         rows.sort(key=lambda row: order.index(row[-1]))
-        return self._table(rows, ["app", "field", "treatment", "decision", "why", "what to do", "cause"])
+        return self._build_table(rows, ["app", "field", "treatment", "decision", "why", "what to do", "cause"])
 
     @section("2.1", "Old and new addresses")
     def addresses(self) -> Table:
@@ -91,7 +91,7 @@ class ExportApps(Operation):
             for change in app.addresses
         ]
         rows += [("all", "proposed replacement", old, new) for old, new in self._report.proposals.items()]
-        return self._table(rows, ["app", "kind", "old", "new"])
+        return self._build_table(rows, ["app", "kind", "old", "new"])
 
     @section("3", "Secrets and data")
     def by_hand(self) -> Table:
@@ -103,9 +103,10 @@ class ExportApps(Operation):
                 source = f"{', '.join(move.hosts) or 'unknown host'}: {move.path}"
                 rows.append((item.id, "move", source, move.destination))
         caption = f"in the directory of the export, run: {self._report.command}" if self._report.command else ""
-        return self._table(rows, ["app", "action", "from", "to"], caption)
+        return self._build_table(rows, ["app", "action", "from", "to"], caption)
 
-    def _table(self, rows: Sequence[tuple[object, ...]], columns: list[str], caption: str = "") -> Table:
+    def _build_table(self, rows: Sequence[tuple[object, ...]], columns: list[str], caption: str = "") -> Table:
+        """Return the rows as a table. Before the export has run, its caption says that they are unknown."""
         if not self._report.target:
             caption = "unknown: section 1 has not exported the apps"
         return Table(pd.DataFrame(rows, columns=columns), caption)

@@ -1,4 +1,4 @@
-"""Hosts that the operator declares lost: the evidence that they do not run, and the images that are lost with them.
+"""Check that the hosts which the operator declares lost do not run, and list the images that are lost with them.
 
 A host that is switched off answers nothing, and neither does a running one behind a firewall. So silence alone is not
 enough: the leaders of ZooKeeper and Mesos must answer, and no leader may count on the host. Marathon may be without a
@@ -47,7 +47,7 @@ TIMEOUT = 5.0
 
 @dataclass(frozen=True)
 class LostHosts:
-    """The hosts with these `names`, which `previous` has and `site` has not."""
+    """The lost hosts, by their `names`: they are in the `previous` site, and no longer in `site`."""
 
     previous: Site
     site: Site
@@ -55,7 +55,7 @@ class LostHosts:
 
     @classmethod
     def named(cls, validation: Validation, previous: Site, site: Site, value: object) -> LostHosts:
-        """Return the hosts that the parameter `lost` names. Only a host that leaves the site can be lost."""
+        """Return the hosts that the parameter `lost` names. A host still in `site` adds a problem to `validation`."""
         former = [host for host in previous.hosts if host.address not in site.names]
         names = frozenset(host.name for host in validation.hosts("lost", value, former, "former host"))
         return cls(previous, site, names)
@@ -67,12 +67,12 @@ class LostHosts:
 
     @property
     def had_registry(self) -> bool:
-        """Whether the registry ran on one of them."""
-        return self._had("registry")
+        """Whether the registry ran on a lost host."""
+        return self._had_role("registry")
 
     @property
     def survivors(self) -> Site:
-        """The site with every daemon that may run on the other hosts, before, during or after the change."""
+        """The site without the lost hosts, in which each host has both its former and its new roles."""
         hosts = {host.name: host for host in self.previous.hosts if host.name not in self.names}
         for host in self.site.hosts:
             former = hosts.get(host.name, host).roles
@@ -80,18 +80,18 @@ class LostHosts:
         return self.site.model_copy(update={"hosts": tuple(hosts.values())})
 
     def do_not_run(self) -> CheckOutcome:
-        """Check that no lost host accepts a connection, and that no leader counts on one.
+        """Check that no lost host accepts a connection, and that no leader lists one. Activates the survivors' routes.
 
         A port to which no route works is unknown, and the check fails. Raises ServiceError if a leader cannot be asked.
         """
         routes.use(self.survivors)
-        tasks = self._tasks()
+        tasks = self._list_marathon_tasks()
         for host in self.hosts:
-            if not (outcome := _without_open_port(host, self._ports(host, tasks or ()))).holds:
+            if not (outcome := _check_no_port_open(host, self._list_ports_to_probe(host, tasks or ()))).holds:
                 return outcome
-        had_marathon = self._had("marathon")
-        views = _marathon_views(self.survivors) if had_marathon else []
-        if signs := list(self._signs_of_life(views)):
+        had_marathon = self._had_role("marathon")
+        views = _ask_marathon_instances(self.survivors) if had_marathon else []
+        if signs := list(self._find_signs_of_life(views)):
             hint = "if it runs behind a firewall, switch it off; if it failed just now, run this again in two minutes"
             return CheckOutcome(False, "; ".join(signs), hint=hint)
         gaps = []
@@ -106,19 +106,19 @@ class LostHosts:
         emit_note(Note.warning(f"make sure that {names} is switched off: {unknown}"))
         return CheckOutcome(True, f"{names}: no port of SSH or of a role is open; {unknown}")
 
-    def _had(self, role: str) -> bool:
+    def _had_role(self, role: str) -> bool:
         return any(role in host.roles for host in self.hosts)
 
-    def _tasks(self) -> Sequence[Mapping[str, Any]] | None:
-        """Return Marathon's tasks if a slave is lost; None if no leader can list them."""
-        if not self._had("mesos_slave"):
+    def _list_marathon_tasks(self) -> Sequence[Mapping[str, Any]] | None:
+        """Return Marathon's tasks if a slave is lost, else (). Return None if no leader can list them."""
+        if not self._had_role("mesos_slave"):
             return ()
         if not self.survivors.having("marathon"):
-            return None if self._had("marathon") else ()
+            return None if self._had_role("marathon") else ()
         with Marathon.of(self.survivors) as marathon:
             return marathon.tasks() if any(view.leader for view in marathon.views()) else None
 
-    def _ports(self, host: HostParameters, tasks: Sequence[Mapping[str, Any]]) -> set[int]:
+    def _list_ports_to_probe(self, host: HostParameters, tasks: Sequence[Mapping[str, Any]]) -> set[int]:
         """Return the ports of a host's roles, and those of its tasks, which keep running without their slave."""
         ports = set(self.previous.listening(host).values())
         if "mesos_slave" in host.roles and tasks:
@@ -128,13 +128,14 @@ class LostHosts:
             ports.update(port for task in own for port in task.get("ports") or ())
         return ports
 
-    def _signs_of_life(self, marathons: Sequence[InstanceView]) -> Iterator[str]:
+    def _find_signs_of_life(self, marathons: Sequence[InstanceView]) -> Iterator[str]:
+        """Yield a message for each sign in ZooKeeper, Mesos or Marathon that a lost host still runs."""
         site = self.survivors
         witnesses: dict[str, Callable[[Mapping[str, str]], Iterator[str]]] = {
-            "zookeeper": partial(_in_ensemble, site, observers=any(host.observer for host in self.hosts)),
-            "mesos_master": partial(_among_masters, site),
-            "mesos_slave": partial(_among_slaves, site),
-            "marathon": partial(_leading_marathon, marathons),
+            "zookeeper": partial(_find_signs_in_zookeeper, site, observers=any(host.observer for host in self.hosts)),
+            "mesos_master": partial(_find_signs_among_masters, site),
+            "mesos_slave": partial(_find_signs_among_slaves, site),
+            "marathon": partial(_find_signs_in_marathon, marathons),
         }
         for role, witness in witnesses.items():
             if names := {ip_of(host): host.name for host in self.hosts if role in host.roles}:
@@ -158,13 +159,13 @@ class LostHosts:
 # what this machine sees
 
 
-def _without_open_port(host: HostParameters, others: set[int]) -> CheckOutcome:
-    """Check that the SSH port and the `others` were tried, and that none accepts a connection."""
+def _check_no_port_open(host: HostParameters, others: set[int]) -> CheckOutcome:
+    """Connect to the SSH port and the `others` of a host. The check fails if one is open or cannot be tried."""
     login = Login.of(host)
 
     def attempt(port: int) -> bool | TunnelFailed:
         try:
-            return _accepts(host, login, port)
+            return _is_port_open(host, login, port)
         except TunnelFailed as error:
             return error
 
@@ -181,13 +182,13 @@ def _without_open_port(host: HostParameters, others: set[int]) -> CheckOutcome:
     return CheckOutcome(True, f"no port of {host.name} is open")
 
 
-def _accepts(host: HostParameters, login: Login, port: int) -> bool:
+def _is_port_open(host: HostParameters, login: Login, port: int) -> bool:
     """Return whether a port accepts a connection, even if a login fails. Raises TunnelFailed if it was not tried."""
     is_ssh = port == login.port
     try:
         if is_ssh and login.gateway is not None:
             routes.open_from_gateway(login.gateway, login.address, port, TIMEOUT).close()
-        elif is_ssh and (login.proxy or login.advertised) and _answers(login):
+        elif is_ssh and (login.proxy or login.advertised) and _has_ssh_server(login):
             return True
         elif is_ssh and login.proxy:  # a ProxyCommand fails alike if it is broken, and if the host is off
             routes.open_from_neighbour(host, port, TIMEOUT).close()
@@ -198,7 +199,7 @@ def _accepts(host: HostParameters, login: Login, port: int) -> bool:
     return True
 
 
-def _answers(login: Login) -> bool:
+def _has_ssh_server(login: Login) -> bool:
     """Return whether an SSH server answers on a route that only `ssh.config` knows, even if it refuses the login."""
     try:
         connect(login, 3 * TIMEOUT).close()
@@ -210,8 +211,8 @@ def _answers(login: Login) -> bool:
 # what the leaders see; `lost` maps the IP addresses of the lost hosts that had the role to their names
 
 
-def _in_ensemble(site: Site, lost: Mapping[str, str], *, observers: bool = False) -> Iterator[str]:
-    """The leader reports only how many follow it: each of them must be a member that answers this machine.
+def _find_signs_in_zookeeper(site: Site, lost: Mapping[str, str], *, observers: bool = False) -> Iterator[str]:
+    """Yield a message if ZooKeeper's leader has more followers than answer this machine. Raises NoLeader.
 
     `observers` are counted only if one is lost, because an ensemble may have some that the parameters do not name.
     `zk_followers` includes them, and `zk_synced_followers` does not (source: ZooKeeper's `Leader.java`).
@@ -230,36 +231,41 @@ def _in_ensemble(site: Site, lost: Mapping[str, str], *, observers: bool = False
         yield f"ZooKeeper's leader has {plural(followers, 'follower')}, of which {known} answer: {names} may be another"
 
 
-def _among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+def _find_signs_among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+    """Yield a message for each lost master with a session in ZooKeeper, and if masters lead another election."""
     masters = MasterEnsemble.ask(site)
     election = masters.election
     if elected := masters.elected_elsewhere:
         yield f"the master on {', '.join(elected)} leads an election that is not at mesos.zk_path"
-    for name in _named([*election.replicas, *(master.address for master in election.masters)], lost):
+    for name in _match_lost_hosts([*election.replicas, *(master.address for master in election.masters)], lost):
         yield f"the master on {name} has a session in ZooKeeper"
 
 
-def _among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+def _find_signs_among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
+    """Yield a message for each lost slave that is connected to the leading master. Raises ServiceError."""
     registrations = Registrations.ask(site)
     if registrations.problem is not None:
         raise registrations.problem
     assert registrations.cluster is not None
-    for name in _named([slave.pid for slave in registrations.cluster.slaves if slave.is_connected], lost):
+    for name in _match_lost_hosts([slave.pid for slave in registrations.cluster.slaves if slave.is_connected], lost):
         yield f"the leading master lists the slave on {name} as active or deactivated"
 
 
-def _marathon_views(site: Site) -> list[InstanceView]:
+def _ask_marathon_instances(site: Site) -> list[InstanceView]:
     if not site.having("marathon"):
         return []
     with Marathon.of(site) as marathon:
         return views_of(site, marathon)
 
 
-def _leading_marathon(views: Sequence[InstanceView], lost: Mapping[str, str]) -> Iterator[str]:
-    """A standby holds nothing that a successor could take from it, so only the leader matters."""
+def _find_signs_in_marathon(views: Sequence[InstanceView], lost: Mapping[str, str]) -> Iterator[str]:
+    """Yield a message if Marathon's leader is, or may be, on a lost host.
+
+    Only the leader matters: a standby holds nothing that a successor could take from it.
+    """
     leaders = {view.leader for view in views if view.leader}
     strangers = sorted(leaders - {view.address for view in views})
-    for name in _named(strangers, lost):
+    for name in _match_lost_hosts(strangers, lost):
         yield f"Marathon's leader is on {name}"
     for leader in strangers:
         if not is_numeric(without_port(leader)):  # a lost host cannot report its names
@@ -267,7 +273,7 @@ def _leading_marathon(views: Sequence[InstanceView], lost: Mapping[str, str]) ->
             yield f"Marathon's leader {leader} could not be resolved to a remaining host: it may be on {names}"
 
 
-def _named(addresses: Sequence[str], lost: Mapping[str, str]) -> list[str]:
+def _match_lost_hosts(addresses: Sequence[str], lost: Mapping[str, str]) -> list[str]:
     """Return the names of the lost hosts among addresses of the form `[name@]ip:port`."""
     ips = {address.rpartition("@")[2].rpartition(":")[0] for address in addresses}
     return [name for ip, name in lost.items() if ip in ips]

@@ -41,7 +41,7 @@ class Operation(Chapter):
         self.agree(lambda: GateRequest(gate, question, evidence), lambda request: [request])
 
     def agree(self, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
-        """Return a plan that is current and, in apply mode, approved (`Approval.agree`)."""
+        """Call `plan`, and return its result. In apply mode, get approval for its `requests` (`Approval.agree`)."""
         return self.hosts().approval.agree(self.mode, plan, requests)
 
     def wait_until(self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 120.0) -> None:

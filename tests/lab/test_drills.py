@@ -63,7 +63,7 @@ def test_interrupted_drill_ends_its_fault(operate: Operate, monkeypatch: pytest.
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(chapter, "_reaction", interrupt)
+    monkeypatch.setattr(chapter, "_check_reaction", interrupt)
     with pytest.raises(KeyboardInterrupt):
         operate("failover_drill", drill="slave", host="node3")
 

@@ -16,7 +16,7 @@ declared     `flags` and `settings`, for the site or for single hosts
 workload     the apps and pods that Marathon reports
 apps         Marathon's apps, the app of MySQL, and the secrets in their environment
 containers   the registry and its web UI
-mistakes     mistakes of the source document in a cluster that was set up as it describes
+mistakes     mistakes of the 2016 guide in a cluster that was set up as it describes
 differences  what `verify` would report with these parameters
 inventory    the table of what was found, what could not be asked, and what the runbook can do
 nightly      backups, the notification and copies of secrets, on request

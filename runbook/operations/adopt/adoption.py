@@ -53,7 +53,7 @@ class Adoption:
 
     @property
     def expressed(self) -> bool:
-        """Whether `verify` finds no difference with these parameters."""
+        """Whether the parameters describe the whole cluster: no finding is a problem, and all was compared."""
         return not any(
             finding.severity is Severity.PROBLEM or finding.cause == NOT_COMPARED for finding in self.findings
         )
@@ -102,12 +102,17 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
     compared = describe_hosts(draft, site, path)
     text, site = accepted(draft, path)
     secrets = missing_secrets(discovery.surveys)
-    findings = [*_locked_out(secrets), *_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
+    findings = [
+        *_report_missing_credentials(secrets),
+        *_report_unread_parts(discovery, workload),
+        *draft.findings,
+        *omitted_pods(workload.pods),
+    ]
     findings += compared
     private = nightly.add_to(draft, site, secrets)  # last: the files that it refers to do not exist yet
     text = writing.text(draft.data, draft.notes)
     site = Site.parse(text, path)
-    findings += [*private.findings, *_missing(site, [*secrets, *private.fields])]
+    findings += [*private.findings, *_report_missing_inputs(site, [*secrets, *private.fields])]
     table = Findings(f"{site.name}: differences and mistakes", tuple(findings))
     files = writing.files(draft.data, draft.notes, path)
     remarks = summary.comment(findings, writing.WIDTH)
@@ -116,18 +121,18 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
 
 
 def describe_hosts(draft: Draft, site: Site, path: Path) -> list[Finding]:
-    """Add `as_found` to the data, whose parameters are those of `site`. Return what `verify` will still report."""
+    """Add `as_found` to the draft of `site`, and drop what it displaces. Return the findings that remain."""
     as_found.keep_flags(draft, site)
     _, site = accepted(draft, path)
     as_found.drop_displaced(draft, site)
     readings = as_found.first_readings(draft, site)
-    findings = list(_compared(draft, site, readings))
+    findings = list(_compare_with_hosts(draft, site, readings))
     as_found.keep_readings(draft, readings)
     return findings
 
 
-def _compared(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iterator[Finding]:
-    """Yield the differences and mistakes of the services that `verify` can compare, and name the others."""
+def _compare_with_hosts(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iterator[Finding]:
+    """Compare `site` with the hosts, which fills `readings`. Yield differences, mistakes and skipped services."""
     skipped: dict[Role, list[str]] = {role: [] for role in ROLES}
     for host in draft.hosts:
         is_hung = host.survey is not None and bool(host.survey.containers.problem)
@@ -150,7 +155,7 @@ def _compared(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iter
 
 
 def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
-    """Return the text of the parameter file and its site. Invalid values are removed and become findings."""
+    """Return the text of the parameter file and its site. Remove invalid values from `draft`, and add findings."""
     while True:
         text = writing.text(draft.data, draft.notes)
         try:
@@ -168,7 +173,7 @@ def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
 
 
 def _report_removal(draft: Draft, problem: Problem) -> None:
-    """Name a value that was removed. Hosts on which its default would then apply become read-only."""
+    """Add a finding about a removed value to `draft`. Mark hosts read-only where its default would now apply."""
     if any(name.removeprefix("mesos.") in problem.field for name in FLAG_PARAMETERS):
         return  # `as_found` gets the flag
     evidence = f"{problem.field}: {problem.message}"
@@ -182,7 +187,7 @@ def _report_removal(draft: Draft, problem: Problem) -> None:
 
 
 def _drop_related_settings(data: Section, problem: Problem) -> bool:
-    """Resolve a problem about a field that the draft does not contain.
+    """Remove settings from `data` to resolve a problem about a field that `data` does not contain.
 
     For a host's field, remove every `myid` and `observer`, and allow an even ensemble.
     Otherwise remove the field's section, except `name` and `ssh`. Return whether anything was removed.
@@ -198,7 +203,7 @@ def _drop_related_settings(data: Section, problem: Problem) -> bool:
 
 
 def _drop_invalid_value(data: Section, problem: Problem) -> bool:
-    """Remove an invalid value, or the whole entry of its app, image or artifact. Return whether it was removed."""
+    """Remove an invalid value from `data`, or its whole app, image or artifact. Return whether it was removed."""
     parent: Any = data
     rest, depth = problem.field, 0
     while True:
@@ -219,7 +224,8 @@ def _drop_invalid_value(data: Section, problem: Problem) -> bool:
             return False
 
 
-def _unanswered(discovery: Discovery, workload: MarathonWorkload) -> Iterator[Finding]:
+def _report_unread_parts(discovery: Discovery, workload: MarathonWorkload) -> Iterator[Finding]:
+    """Yield a finding for each host or service that did not answer, and each part of a host that was not read."""
     for address, reason in discovery.unreachable.items():
         hint = "make it reachable, then run `adopt` again: its roles were taken from what other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)
@@ -235,7 +241,8 @@ def _unanswered(discovery: Discovery, workload: MarathonWorkload) -> Iterator[Fi
         yield Finding("", "a service did not answer", problem, hint)
 
 
-def _locked_out(secrets: Mapping[str, str]) -> Iterator[Finding]:
+def _report_missing_credentials(secrets: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield a finding for each credential of the cluster that this machine lacks. `secrets`: causes by parameter."""
     for name, cause in secrets.items():
         hint = (
             "set the variable to `user:password` (read -rs NAME; export NAME), remove the file, and run `adopt` again: "
@@ -244,8 +251,8 @@ def _locked_out(secrets: Mapping[str, str]) -> Iterator[Finding]:
         yield Finding("", "the cluster is protected, and a secret is missing", f"{name}: {cause}", hint)
 
 
-def _missing(site: Site, reported: Collection[str]) -> Iterator[Finding]:
-    """Yield the secrets and files that a rollout needs from this machine, except for the `reported` parameters."""
+def _report_missing_inputs(site: Site, reported: Collection[str]) -> Iterator[Finding]:
+    """Yield a warning for each file or secret that a rollout needs and this machine lacks, unless it is `reported`."""
     for cause, problems in (
         ("a secret is not on this machine", [item for item in site.missing_secrets() if item.field not in reported]),
         ("a file is not on this machine", site.missing_files(skip_unknown=True)),

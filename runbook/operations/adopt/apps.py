@@ -1,4 +1,4 @@
-"""The apps of a Marathon as parameters: without defaults, and with references in place of secrets.
+"""Convert Marathon's apps to parameters: without defaults, and with references in place of secrets.
 
 The app of MySQL becomes the section `mysql`. Sources: AppDefinition.json of Marathon 1.1 (defaults, and the range of
 service ports that Marathon assigns).
@@ -67,7 +67,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
     variables = {"RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD"}
     variables |= {initial.removeprefix("env:") for initial in INITIAL.values()}
     database = mysql_id(running)
-    known = {text for app in running for place, text in _secrets(definition_of(app)) if place[0] == "env"}
+    known = {text for app in running for place, text in _find_secrets(definition_of(app)) if place[0] == "env"}
     for app in running:
         name = app["id"].strip("/")
         if is_temporary(app):
@@ -85,7 +85,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
         if database is None and name.partition("/")[0] == MYSQL:
             result.mysql = {"app": f"runbook-{MYSQL}"}  # the default id of chapter 6 is taken
         definition = definition_of(app)
-        if _refer_to_secrets(result, name, definition, variables, known):
+        if _replace_secrets_with_references(result, name, definition, variables, known):
             result.apps[name] = definition
     return result
 
@@ -97,10 +97,14 @@ def omitted_pods(pods: Sequence[App]) -> list[Finding]:
 
 
 def _add_mysql(result: AdoptedApps, app: App, slaves: Mapping[str, str], variables: set[str], known: set[str]) -> None:
+    """Add MySQL's section, image, secrets and findings to `result`, and new variable names to `variables`.
+
+    If a secret in its definition cannot become a reference, add only findings.
+    """
     mysql, name = AdoptedMySql.of(app, definition_of(app), slaves), app["id"].strip("/")
     evidence = f"{name} has a secret that cannot be masked"
     hint = f"give it secrets of one line and at least {SHORTEST} characters, then run `adopt` again"
-    if not _refer_to_secrets(result, name, mysql.section.get("definition", {}), variables, known):
+    if not _replace_secrets_with_references(result, name, mysql.section.get("definition", {}), variables, known):
         result.findings.append(Finding("", MYSQL_LEFT_OUT, evidence, hint))
         return
     if not all(map(_can_be_referenced, mysql.secrets.values())):  # the section stays: no backup may omit MySQL silently
@@ -111,20 +115,25 @@ def _add_mysql(result: AdoptedApps, app: App, slaves: Mapping[str, str], variabl
     result.findings += risks(app, slaves)
 
 
-def _refer_to_secrets(result: AdoptedApps, name: str, definition: App, variables: set[str], known: set[str]) -> bool:
-    """Put a reference in place of each text that has a secret, and return whether that is possible.
+def _replace_secrets_with_references(
+    result: AdoptedApps, name: str, definition: App, variables: set[str], known: set[str]
+) -> bool:
+    """Replace each text in `definition` that holds a secret with a reference. Return False if one cannot be masked.
 
-    `variables`: the names used so far. `known`: the secrets in the variables of all apps.
+    Adds the secrets and findings to `result`, and the new variable names to `variables`. After False, only a finding
+    was added. `known`: the secrets in the environment of all apps.
     """
     of_parameters = dict(placeholders(definition))
-    texts = (*_secrets(definition), *_repetitions(definition, known))
-    found = {place: text for place, text in texts if place not in of_parameters}
-    if unfit := [_dotted(place) for place, text in found.items() if not _can_be_referenced(text)]:
+    texts = (*_find_secrets(definition), *_find_repeated_secrets(definition, known))
+    secret_by_place = {place: text for place, text in texts if place not in of_parameters}
+    if unfit := [_format_place(place) for place, text in secret_by_place.items() if not _can_be_referenced(text)]:
         hint = f"give the app secrets of one line and at least {SHORTEST} characters, then add it to the parameters"
-        result.findings.append(_readable(name, f"{', '.join(unfit)}; the app is not in the parameters", hint))
+        result.findings.append(
+            _build_exposed_secret_warning(name, f"{', '.join(unfit)}; the app is not in the parameters", hint)
+        )
         return False
-    for place in found:
-        wanted = reference(name, _dotted(place).removeprefix("env."))
+    for place in secret_by_place:
+        wanted = reference(name, _format_place(place).removeprefix("env."))
         numbered = itertools.chain([wanted], (f"{wanted}_{number}" for number in itertools.count(2)))
         variable = next(candidate for candidate in numbered if candidate not in variables)
         variables.add(variable)
@@ -132,9 +141,11 @@ def _refer_to_secrets(result: AdoptedApps, name: str, definition: App, variables
         for part in place[:-1]:
             parent = parent[part]
         parent[place[-1]] = {"secret": f"env:{variable}"}
-        result.secrets[f"env:{variable}"] = found[place]
+        result.secrets[f"env:{variable}"] = secret_by_place[place]
         result.findings.append(
-            _readable(name, _dotted(place), f"without --copy-secrets, put its whole value in {variable}")
+            _build_exposed_secret_warning(
+                name, _format_place(place), f"without --copy-secrets, put its whole value in {variable}"
+            )
         )
     return True
 
@@ -145,7 +156,7 @@ def reference(app: str, variable: str) -> str:
 
 
 def definition_of(app: App) -> App:
-    """Return what defines an app: no state, no defaults, and no ports that Marathon assigned.
+    """Return an app's definition without its state, its defaults, and the ports that Marathon assigned.
 
     An answer does not show who chose a port. It counts as chosen outside `ASSIGNED`, and also where something depends
     on it: with `requirePorts` it is the port on the host, and with a label of marathon-lb that of the load balancer.
@@ -160,12 +171,12 @@ def definition_of(app: App) -> App:
         definition.pop("uris", None)  # answers have both
     balanced = any(label.startswith("HAPROXY_") for label in app.get("labels") or ())
     assigned = range(0) if app.get("requirePorts") or balanced else ASSIGNED
-    kept: App = _without_assigned(definition | _ports(app, assigned), assigned)
+    kept: App = _strip_assigned_ports(definition | _select_port_field(app, assigned), assigned)
     return kept
 
 
-def _ports(app: App, assigned: range) -> App:
-    """Return the field with the ports of an app; none for the default, one TCP port that Marathon assigns.
+def _select_port_field(app: App, assigned: range) -> App:
+    """Return {"ports": …} or {"portDefinitions": …} of an app; {} for the default, one assigned TCP port.
 
     An empty list is kept: it means no port (AppNormalization.scala). With port mappings the field only repeats them.
     """
@@ -181,74 +192,75 @@ def _ports(app: App, assigned: range) -> App:
     return {"portDefinitions": ports}
 
 
-def _without_assigned(value: Any, assigned: range) -> Any:
+def _strip_assigned_ports(value: Any, assigned: range) -> Any:
     """Return a copy of a value without null fields, and without the service ports that Marathon assigned."""
     if isinstance(value, dict):
         return {
-            name: _without_assigned(inner, assigned)
+            name: _strip_assigned_ports(inner, assigned)
             for name, inner in value.items()
             if inner is not None and not (name == "servicePort" and (inner == 0 or inner in assigned))
         }
-    return [_without_assigned(item, assigned) for item in value] if isinstance(value, list) else value
+    return [_strip_assigned_ports(item, assigned) for item in value] if isinstance(value, list) else value
 
 
 # secrets
 
 
-def _secrets(definition: App) -> Iterator[tuple[Place, str]]:
-    """Yield each text of a definition that has a secret, with its place."""
+def _find_secrets(definition: App) -> Iterator[tuple[Place, str]]:
+    """Yield the place and the text of each string in a definition that holds a secret."""
     for name, value in (definition.get("env") or {}).items():
         if isinstance(value, str) and (
             is_certain_secret(name, value) or (len(value) >= SHORTEST and holds_secret(name, value))
         ):
             yield ("env", name), value
     others = {name: value for name, value in definition.items() if name not in ("env", "secrets")}
-    yield from _masked_texts(others, mask_data(others), (), names_of_secrets(definition))
+    yield from _find_masked_strings(others, mask_data(others), (), names_of_secrets(definition))
 
 
-def _repetitions(definition: App, known: set[str]) -> Iterator[tuple[Place, str]]:
-    """Yield the commands, variables and labels that contain a `known` secret. A short one may be an ordinary word."""
+def _find_repeated_secrets(definition: App, known: set[str]) -> Iterator[tuple[Place, str]]:
+    """Yield the place and text of each command, variable or label with a `known` secret too long to be a mere word."""
     distinctive = [secret for secret in known if len(secret) >= _DISTINCTIVE]
     for name in ("cmd", "args", "env", "labels", "healthChecks"):
-        for place, text in _texts(definition.get(name), (name,)):
+        for place, text in _walk_strings(definition.get(name), (name,)):
             if place[-1] != "secret" and any(secret in text for secret in distinctive):
                 yield place, text
 
 
-def _texts(value: Any, place: Place) -> Iterator[tuple[Place, str]]:
+def _walk_strings(value: Any, place: Place) -> Iterator[tuple[Place, str]]:
+    """Yield the place and the text of each string in nested dicts and lists."""
     if isinstance(value, str):
         yield place, value
     elif isinstance(value, dict):
         for name, inner in value.items():
-            yield from _texts(inner, (*place, name))
+            yield from _walk_strings(inner, (*place, name))
     elif isinstance(value, list):
         for position, inner in enumerate(value):
-            yield from _texts(inner, (*place, position))
+            yield from _walk_strings(inner, (*place, position))
 
 
-def _masked_texts(value: Any, masked: Any, place: Place, names: frozenset[str]) -> Iterator[tuple[Place, str]]:
-    """Yield the texts of `value` that differ in its `masked` form. `names`, of Marathon's secrets, are no secrets."""
+def _find_masked_strings(value: Any, masked: Any, place: Place, names: frozenset[str]) -> Iterator[tuple[Place, str]]:
+    """Yield the place and text of each string of `value` that differs in `masked`, except Marathon's secret `names`."""
     if isinstance(value, str):
         if value != masked and len(value) >= SHORTEST and value not in names and place[-1] != "principal":
             yield place, value
     elif isinstance(value, dict):
         for (name, inner), hidden in zip(value.items(), masked.values(), strict=False):
-            yield from _masked_texts(inner, hidden, (*place, name), names)
+            yield from _find_masked_strings(inner, hidden, (*place, name), names)
     elif isinstance(value, list):
         for position, inner in enumerate(value):
-            yield from _masked_texts(inner, masked[position], (*place, position), names)
+            yield from _find_masked_strings(inner, masked[position], (*place, position), names)
 
 
 def _can_be_referenced(text: str) -> bool:
-    """Whether a reference can stand for a text: only a line of some length can be masked."""
+    """Return whether a reference can replace a text: only a printable line of some length can be masked."""
     return len(text) >= SHORTEST and text.isprintable()
 
 
-def _dotted(place: Place) -> str:
+def _format_place(place: Place) -> str:
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in place).removeprefix(".")
 
 
-def _readable(app: str, place: str, hint: str) -> Finding:
+def _build_exposed_secret_warning(app: str, place: str, hint: str) -> Finding:
     cause = "a secret in the definition of an app"
     hint += "; change the secret, because Marathon's API exposes it"
     return Finding("", cause, f"{app}: {place}", hint, Severity.WARNING)

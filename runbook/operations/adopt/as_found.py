@@ -1,4 +1,4 @@
-"""The parameter `as_found`: what the hosts have where the other parameters would give them something else."""
+"""Fill the parameter `as_found`: the values on the hosts that the other parameters would change."""
 
 from __future__ import annotations
 
@@ -37,89 +37,89 @@ _RISKS = {
 
 
 def keep_scratch_directories(draft: Draft) -> None:
-    """Let the parameters name a data directory below /tmp, where they are otherwise refused."""
+    """Add each data directory below /tmp to the draft's `as_found`; the parameters would otherwise refuse it."""
     roles: tuple[Role, ...] = ("zookeeper", "registry")
     for role in roles:
         path = draft.data.get(role, {}).get("data_dir", "")
         if is_scratch(path):
             for host in draft.having(role):
-                _add(draft, f"data in {path}", host, role)
+                _add_as_found_entry(draft, f"data in {path}", host, role)
 
 
 def keep_flags(draft: Draft, site: Site) -> None:
-    """Add the flags of the running daemons that the parameters of `site` would change. Report those that wait."""
+    """Add the running flags that `site` would change to the draft's `as_found`. Warn of flags awaiting a restart."""
     for host in draft.hosts:
         parameters = site.host(host.name)
-        for role, flags in _running(host):
+        for role, flags in _list_running_flags(host):
             try:
-                desired = _desired(site, parameters, role)
+                desired = _build_desired_settings(site, parameters, role)
             except RunbookError:  # a missing secret or an unknown address, which the comparison of the steps reports
                 continue
             flags = seen_from(site, parameters, flags)
             for name, setting in desired.items():
                 if not (parameters.read_only or is_satisfied(name, setting, flags)):
-                    value = _in_force(flags, name)
+                    value = _get_running_value(flags, name)
                     if value and name == "resources":
-                        value = _without_ports(value, site.on(parameters).mesos.slave.ports)
-                    _add(draft, flag_entry(role, name), host.name, value)
-            if waiting := _waiting(flags):
+                        value = _strip_declared_ports(value, site.on(parameters).mesos.slave.ports)
+                    _add_as_found_entry(draft, flag_entry(role, name), host.name, value)
+            if waiting := _list_pending_flags(flags):
                 evidence = f"{role}: the next start changes {', '.join(waiting)}"
                 draft.findings.append(Finding(host.name, "a setting is not in force", evidence, UNDO, Severity.WARNING))
 
 
 def drop_displaced(draft: Draft, site: Site) -> None:
-    """Remove the parameters that would have no effect beside `as_found`."""
+    """Remove from the draft the parameters that `as_found` overrides."""
     for place, _ in displaced(site):
-        _remove(draft.data, place)
+        _remove_value(draft.data, place)
 
 
-def _remove(data: Any, place: Location) -> None:
-    """Remove a value if it is there, and the sections that this leaves empty."""
+def _remove_value(data: Any, place: Location) -> None:
+    """Remove the value at `place` from `data` if it exists, and the sections that this leaves empty."""
     key, rest = place[0], place[1:]
     if isinstance(data, dict) and key not in data:
         return
     if rest:
-        _remove(data[key], rest)
+        _remove_value(data[key], rest)
     if not rest or not data[key]:
         del data[key]
 
 
 def first_readings(draft: Draft, site: Site) -> dict[str, AsFound]:
-    """Return for each host what collects its entries while steps are planned. Files that wait are not accepted."""
+    """Return a collector of `as_found` entries for each host. It rejects files that wait for a restart."""
     readings: dict[str, AsFound] = {}
     for host in draft.hosts:
         daemons = host.survey.daemons.values() if host.survey else ()
         waiting = [f"/{name}" for daemon in daemons for name in daemon.waiting_drop_ins]
-        if any(flags.source.znodes.keys() & _waiting(flags) for _, flags in _running(host)):
+        if any(flags.source.znodes.keys() & _list_pending_flags(flags) for _, flags in _list_running_flags(host)):
             waiting.append(f"file {ZK_FILE}")
         readings[host.name] = FirstReading(found_on(site, host.name), waiting)
     return readings
 
 
 def keep_readings(draft: Draft, readings: Mapping[str, AsFound]) -> None:
-    """Add the entries of `first_readings`, and a warning for each that is a risk."""
+    """Add the entries that `readings` collected to the draft's `as_found`, and a warning for each risky entry."""
     for host, reading in readings.items():
         for name, value in reading.entries.items():
-            _add(draft, name, host, value)
+            _add_as_found_entry(draft, name, host, value)
     for name, values in draft.data.get("as_found", {}).items():
         for prefix, (cause, hint) in _RISKS.items():
             if name.startswith(prefix):
                 draft.findings.append(Finding(", ".join(values), cause, name, hint, Severity.WARNING))
 
 
-def _add(draft: Draft, name: str, host: str, value: str | None) -> None:
+def _add_as_found_entry(draft: Draft, name: str, host: str, value: str | None) -> None:
     draft.data.setdefault("as_found", {}).setdefault(name, {})[host] = value
 
 
-def _running(host: ClusterHost) -> Iterator[tuple[DaemonRole, Flags]]:
-    """Yield the daemons whose process shows its flags."""
+def _list_running_flags(host: ClusterHost) -> Iterator[tuple[DaemonRole, Flags]]:
+    """Yield the role and the flags of each daemon of a host whose process shows its flags."""
     for role in FLAGS:
         flags = host.daemon(role).flags
         if role in host.roles and flags is not None and flags.running:
             yield role, flags
 
 
-def _desired(site: Site, host: HostParameters, role: DaemonRole) -> DesiredSettings:
+def _build_desired_settings(site: Site, host: HostParameters, role: DaemonRole) -> DesiredSettings:
     if role == "mesos_master":
         return desired_master(site, host)
     if role == "mesos_slave":
@@ -127,16 +127,16 @@ def _desired(site: Site, host: HostParameters, role: DaemonRole) -> DesiredSetti
     return marathon.desired(site, host)
 
 
-def _in_force(flags: Flags, name: str) -> str | None:
-    """Return the value of the process; None if it has none, or one that the start script supplies by itself."""
+def _get_running_value(flags: Flags, name: str) -> str | None:
+    """Return a flag's value in the process, without a digest; None if it is unset or the start script supplies it."""
     running = flags.running_value(name)
     if not running or (name not in flags.upcoming and flags.next_value(name) == running):
         return None
     return without_digest(running)
 
 
-def _without_ports(resources: str, ports: PortRanges) -> str:
-    """Return resources without their ports if `mesos.slave.ports` has those. That parameter then keeps its effect."""
+def _strip_declared_ports(resources: str, ports: PortRanges) -> str:
+    """Return `resources` without ports if `ports` supplies the same ones; else with ports, by default Mesos' own."""
     others = [entry for entry in resources.split(";") if not entry.strip().startswith("ports")]
     for text in (";".join(others), resources):
         if text and same_value("resources", with_ports(text, ports), resources):
@@ -144,7 +144,7 @@ def _without_ports(resources: str, ports: PortRanges) -> str:
     return resources if "ports" in resources else f"{resources};{DEFAULT_PORTS}"
 
 
-def _waiting(flags: Flags) -> list[str]:
-    """Return the flags with parameters of their own whose files differ from the process."""
+def _list_pending_flags(flags: Flags) -> list[str]:
+    """Return the names of the flags that have a parameter, and whose files differ from the running process."""
     upcoming = (flag for name, flag in flags.upcoming.items() if name in flags.source.own and flag.is_known)
     return [flag.name for flag in upcoming if in_force(flags, flag) is False]

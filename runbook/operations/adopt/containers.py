@@ -1,4 +1,4 @@
-"""The parameters of the registry and of its web UI, from their containers.
+"""Derive the parameters of the registry and of its web UI from their containers.
 
 Sources: 'Inspect a container' of Docker's Engine API; the variables of `runbook.services.registry.steps` and
 `runbook.services.registry_web.steps`.
@@ -43,7 +43,7 @@ class ContainerSurvey:
 
     @property
     def has_docker(self) -> bool:
-        """Whether Docker has shown one of the services."""
+        """Whether Docker runs a registry or its web UI."""
         return self.registry is not None or self.web_ui is not None
 
     @classmethod
@@ -55,18 +55,21 @@ class ContainerSurvey:
         try:
             rows = [row for row in host.value(RunningContainers()) or () if not row.name.startswith(TASK_PREFIX)]
             containers = [details.inspected for details in host.existing(InspectedContainer(row.id) for row in rows)]
-            registries = _registries(host, containers)
+            registries = _find_registries(host, containers)
             settings = tuple(settings for _, settings in registries)
-            return cls(_registry(host, registries), _web_ui(host, containers), settings)
+            return cls(_build_registry_section(host, registries), _build_web_ui_section(host, containers), settings)
         except FactUnknown as error:
             return cls(problem=error.message)
 
 
-def _registry(host: HostFacts, registries: Sequence[tuple[Inspected, RegistrySettings]]) -> Parameters | None:
+def _build_registry_section(
+    host: HostFacts, registries: Sequence[tuple[Inspected, RegistrySettings]]
+) -> Parameters | None:
+    """Return the section `registry`, with the key `image`, for the first of `registries`; None if there is none."""
     for container, settings in registries:
         tls = bool(settings.value("http", "tls", "certificate"))
         port = str(settings.value("http", "addr")).rpartition(":")[2]
-        parameters = _published(container, int(port) if port.isdecimal() else 5000) | {
+        parameters = _describe_container(container, int(port) if port.isdecimal() else 5000) | {
             "data_dir": settings.directory,
             "delete_enabled": settings.deletes,
             "security": "tls" if tls else "insecure",
@@ -79,16 +82,16 @@ def _registry(host: HostFacts, registries: Sequence[tuple[Inspected, RegistrySet
         step = RegistryContainer(
             "registry",
             parameters["image"],
-            _ports(parameters),
+            _build_port_mapping(parameters),
             environment={DELETE_ENABLED: str(settings.deletes).lower(), **(TLS if tls else {})},
             volumes={settings.directory: STORAGE} if settings.directory else {},
         )
-        return parameters | _allowed(step.fitted(container, settings, host), container, host)
+        return parameters | _build_allowed_settings(step.fitted(container, settings, host), container, host)
     return None
 
 
 def findings(host: str, survey: ContainerSurvey) -> Iterator[Finding]:
-    """Yield why `registry.data_dir` has no value from a host, and the further registries that run there."""
+    """Yield a finding if the first registry has no known data directory, and one for each further registry."""
     for number, settings in enumerate(survey.registries):
         if number:
             hint = "the parameters describe one registry: check that `registry.container` names the right one"
@@ -99,14 +102,16 @@ def findings(host: str, survey: ContainerSurvey) -> Iterator[Finding]:
             yield Finding(host, "7.3: no directory with the registry's images", settings.problem, hint, severity)
 
 
-def _registries(host: HostFacts, containers: Sequence[Inspected]) -> list[tuple[Inspected, RegistrySettings]]:
-    """Return the containers that have the image or the configuration of a registry, pull-through caches last."""
+def _find_registries(host: HostFacts, containers: Sequence[Inspected]) -> list[tuple[Inspected, RegistrySettings]]:
+    """Return each container with the image or configuration of a registry, with its settings; caches come last."""
     registries = []
     candidates = list(filter(_mentions_registry, containers))
     host.load(map(config_file, candidates))
     for container in candidates:
         settings = RegistrySettings.of(host, container)
-        if _last_name(container) == "registry" or ("version" in settings.configured and settings.kind("storage")):
+        if _get_image_basename(container) == "registry" or (
+            "version" in settings.configured and settings.kind("storage")
+        ):
             registries.append((container, settings))
     return sorted(registries, key=lambda pair: bool(pair[1].value("proxy", "remoteurl")))
 
@@ -118,32 +123,38 @@ def _mentions_registry(container: Inspected) -> bool:
     return "registry" in text or "REGISTRY_" in text
 
 
-def _ports(parameters: Parameters) -> dict[int, int]:
+def _build_port_mapping(parameters: Parameters) -> dict[int, int]:
     return {parameters["port"]: parameters["container_port"]} if parameters["port"] else {}
 
 
-def _allowed(step: ServiceContainer, container: Inspected, host: HostFacts) -> Parameters:
+def _build_allowed_settings(step: ServiceContainer, container: Inspected, host: HostFacts) -> Parameters:
     names = step.foreign(container, host)
     return {"allowed_settings": names} if names else {}
 
 
-def _web_ui(host: HostFacts, containers: Sequence[Inspected]) -> Parameters | None:
+def _build_web_ui_section(host: HostFacts, containers: Sequence[Inspected]) -> Parameters | None:
+    """Return the section `registry_web`, with the key `image`, for the first web UI; None if there is none."""
     for container in containers:
         environment = variables(container["Config"])
-        if _last_name(container) == "docker-registry-web" or {"REGISTRY_URL", "REGISTRY_HOST"} & environment.keys():
+        if (
+            _get_image_basename(container) == "docker-registry-web"
+            or {"REGISTRY_URL", "REGISTRY_HOST"} & environment.keys()
+        ):
             generation = "url" if "REGISTRY_URL" in environment else "host_port"
-            parameters = _published(container, 8080) | {"variables": generation}
-            step = ServiceContainer("registry-web", parameters["image"], _ports(parameters), managed=MANAGED)
-            return parameters | _allowed(step, container, host)
+            parameters = _describe_container(container, 8080) | {"variables": generation}
+            step = ServiceContainer(
+                "registry-web", parameters["image"], _build_port_mapping(parameters), managed=MANAGED
+            )
+            return parameters | _build_allowed_settings(step, container, host)
     return None
 
 
-def _last_name(container: Inspected) -> str:
+def _get_image_basename(container: Inspected) -> str:
     """Return the last part of the name of a container's image, without registry and tag."""
     return repository(familiar(container["Config"]["Image"])).rpartition("/")[2]
 
 
-def _published(container: Inspected, usual: int) -> Parameters:
+def _describe_container(container: Inspected, usual: int) -> Parameters:
     """Return name, image and ports of a container. `usual`: the port in the container if it publishes several."""
     bindings = (container["HostConfig"].get("PortBindings") or {}).items()
     ports = {

@@ -1,4 +1,4 @@
-"""What `verify` would report for an adopted site, as findings."""
+"""Convert the differences that `verify` would report for an adopted site to findings."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _BAD = (*DIFFERING, Status.FAILED)
 
 
 def differences(site: Site, hosts: Hosts, skipped: Mapping[Role, Collection[str]]) -> Iterator[Finding]:
-    """Yield each difference between the hosts and the parameters, with the section of the document.
+    """Yield a finding for each difference between hosts and parameters, with its section of the 2016 guide.
 
     `skipped`: by role, the hosts on which it is not compared.
     """

@@ -80,7 +80,7 @@ class Access:
         return replace(self, user=user or self.user, config=config, inherited=inherited, aliases=aliases), list(located)
 
     def of_host(self, address: str) -> dict[str, dict[str, str]]:
-        """Return the section `ssh` of the host that is reached at an address; empty if it has no alias."""
+        """Return {"ssh": {"alias": …}} for the host at an address; {} if it has no alias."""
         alias = self.aliases.get(address) or (self._openssh.locate(address)[1] if self._openssh else None)
         return {"ssh": {"alias": alias}} if alias else {}
 
@@ -95,9 +95,9 @@ class Access:
             "config": portable(self.config) if self.config else None,
             "user": self.user,
             "port": self.port,
-            "key": _absolute(self.key),
+            "key": _format_absolute_path(self.key),
             "password": self.password,
-            "known_hosts": _absolute(self.known_hosts),
+            "known_hosts": _format_absolute_path(self.known_hosts),
             "become": "none" if self.user == "root" else "sudo",
             "become_password": self.become_password,
         }
@@ -155,7 +155,7 @@ class Discovery:
     """The names of the frameworks besides Marathon; None if no master listed them."""
 
     def key(self, address: str) -> str:
-        """Return the same text for all addresses of a host."""
+        """Return one identifier for all addresses of a host: its login address, or `address` if it is not surveyed."""
         host = self.host(address)
         return host.login if host else address
 
@@ -176,7 +176,7 @@ class Discovery:
         return daemons
 
     def usual_port(self, role: Role) -> int:
-        """Return the port for a daemon that shows none: that of the others, or of the URL of ZooKeeper."""
+        """Return the most common port of a role, among its running daemons and in ZooKeeper's URLs, or its default."""
         ports = [host.port(role) for host in self.surveys if host.runs(role)]
         if role == "zookeeper":
             urls = (host.ensemble[0] for host in with_url(self.surveys) if host.ensemble)
@@ -189,6 +189,7 @@ class Discovery:
 
     @cached_property
     def _index(self) -> dict[str, HostSurvey]:
+        """The survey of each host, by every address and name that identifies it."""
         hosts = {host.login: host for host in self.surveys}
         reached = hosts | {address: host for address, host in self.logins.items() if host}
         claims = [(name, host.login) for host in self.surveys for name in (*host.machine.spellings, *host.advertised)]
@@ -199,7 +200,7 @@ class Discovery:
         return index
 
     def add(self, surveys: Iterable[HostSurvey]) -> None:
-        """Note surveys. A machine that is known already only gains an address."""
+        """Store surveys and the names in them. A machine that is already known only gains a login address."""
         known = {host.machine.identity: host for host in self.surveys}
         for host in surveys:
             self.logins[host.login] = known.setdefault(host.machine.identity, host)
@@ -207,15 +208,15 @@ class Discovery:
                 if len(addresses := host.meanings(name)) == 1:
                     self.name(addresses[0], name)
         self.surveys = list(known.values())
-        self._changed()
+        self._clear_caches()
 
     def name(self, address: str, name: str) -> None:
-        """Note a name that the cluster uses for an address."""
+        """Store a name that the cluster uses for an address."""
         if name != address and not is_relative(name):
             self.names.setdefault(address, {})[normal(name)] = None
 
     def announce(self, addresses: Iterable[str], role: Role) -> None:
-        """Note that the hosts at these addresses, and no others, have a role."""
+        """Store that exactly the hosts at these addresses have a role, and mark the role as asked."""
         addresses = list(addresses)
         for roles in self.announced.values():
             roles.discard(role)
@@ -223,9 +224,9 @@ class Discovery:
             self.announced.setdefault(address, set()).add(role)
         self.announced = {address: roles for address, roles in self.announced.items() if roles}
         self.asked.add(role)
-        self._changed()
+        self._clear_caches()
 
-    def _changed(self) -> None:
+    def _clear_caches(self) -> None:
         for cached in ("_index", "_listed"):
             vars(self).pop(cached, None)
 
@@ -258,7 +259,7 @@ class Discovery:
                 yield from (replace(master, address=address) for address in host.meanings(master.address))
 
     def candidates(self, host: HostSurvey) -> list[str]:
-        """Return the addresses that a host could have in the parameters; the first would change least on it."""
+        """Return a host's possible addresses for the parameters. The first needs the fewest changes on the host."""
         machine = host.machine
         bound = [ip for ip in host.advertised if ip in machine.addresses]
         listed = [ip for ip in machine.addresses if ip in self.announced]
@@ -285,22 +286,22 @@ def discover(addresses: Sequence[str], access: Access) -> Discovery:
     discovery, waiting = Discovery(), list(dict.fromkeys(map(str.lower, addresses)))
     access.site(waiting)  # refuses what the operator mistyped; an invalid address in the cluster is only a finding
     while waiting:
-        _visit(discovery, access, waiting)
+        _survey_into_discovery(discovery, access, waiting)
         discovery.announce(members(discovery.surveys), "zookeeper")
         if not (waiting := discovery.unsurveyed()):
-            _try_candidates(discovery, access)
+            _probe_candidate_addresses(discovery, access)
             _ask_services(discovery, access)
             waiting = discovery.unsurveyed()
-    _try_candidates(discovery, access)
+    _probe_candidate_addresses(discovery, access)
     silent = discovery.unreachable.items()
     discovery.unreachable = {address: reason for address, reason in silent if not discovery.host(address)}
     _ask_daemons(discovery, access)
     return discovery
 
 
-def _visit(discovery: Discovery, access: Access, addresses: Sequence[str]) -> None:
-    """Survey hosts. Those that fail are tried by their names, which may be all that known_hosts has."""
-    results = _surveys(access, addresses)
+def _survey_into_discovery(discovery: Discovery, access: Access, addresses: Sequence[str]) -> None:
+    """Survey hosts, and store the results in `discovery`. Retry failures by name: known_hosts may have only that."""
+    results = _survey_addresses(access, addresses)
     failed = {address: result for address, result in results.items() if isinstance(result, str)}
     discovery.unreachable |= failed
     discovery.logins |= dict.fromkeys(failed)
@@ -311,13 +312,16 @@ def _visit(discovery: Discovery, access: Access, addresses: Sequence[str]) -> No
     missing = [address for address in failed if not discovery.host(address)]
     if access.password:  # under each of its names, the host would count another failure
         missing = [address for address in missing if not isinstance(failed[address], RefusedLogin)]
-    meant = {name: address for address in missing for name in discovery.names.get(address, ())}
-    answers = (result for result in _surveys(access, list(meant)).values() if isinstance(result, HostSurvey))
+    address_by_name = {name: address for address in missing for name in discovery.names.get(address, ())}
+    answers = (
+        result for result in _survey_addresses(access, list(address_by_name)).values() if isinstance(result, HostSurvey)
+    )
     # On this machine, the name may be that of another host.
-    discovery.add(host for host in answers if meant[host.login] in host.machine.addresses)
+    discovery.add(host for host in answers if address_by_name[host.login] in host.machine.addresses)
 
 
-def _surveys(access: Access, addresses: Sequence[str]) -> dict[str, HostSurvey | str]:
+def _survey_addresses(access: Access, addresses: Sequence[str]) -> dict[str, HostSurvey | str]:
+    """Return the survey of the host at each address, or the reason why there is none."""
     results: dict[str, HostSurvey | str] = dict.fromkeys(addresses, "neither an IPv4 address nor a host name")
     if valid := list(filter(is_address, addresses)):
         with Hosts.of(access.site(valid)) as hosts:
@@ -325,8 +329,8 @@ def _surveys(access: Access, addresses: Sequence[str]) -> dict[str, HostSurvey |
     return results
 
 
-def _try_candidates(discovery: Discovery, access: Access) -> None:
-    """Find out which of the addresses that are better than a host's login lead from here to the same machine."""
+def _probe_candidate_addresses(discovery: Discovery, access: Access) -> None:
+    """Log in at each address that is preferred to a host's login. Store in `discovery.logins` if it is that machine."""
     untried: dict[str, HostSurvey] = {}
     for host in discovery.surveys:
         for address in takewhile(host.login.__ne__, discovery.candidates(host)):
@@ -367,7 +371,7 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
 
 
 def _ask_services(discovery: Discovery, access: Access) -> None:
-    """Ask ZooKeeper and the leading master for the masters, slaves and Marathon instances, and note their roles."""
+    """Ask ZooKeeper and the leading master for the masters, slaves and Marathons, and store them in `discovery`."""
     discovery.unplaced.clear()
     if not discovery.surveys:
         return
@@ -377,7 +381,7 @@ def _ask_services(discovery: Discovery, access: Access) -> None:
     ensemble = list(filter(is_address, names))
     site = protected(access.site(ensemble or [discovery.surveys[0].login]), discovery.surveys, access.ca)
     instances = [host.daemon("marathon") for host in discovery.surveys]
-    found = {  # they are not validated: an invalid value is a finding about the parameters
+    sections = {  # they are not validated: an invalid value is a finding about the parameters
         "zookeeper": site.zookeeper.model_copy(update={"client_port": discovery.usual_port("zookeeper")}),
         "marathon": site.marathon.model_copy(update={"zk_path": marathon_path(instances)}),
     }
@@ -389,17 +393,17 @@ def _ask_services(discovery: Discovery, access: Access) -> None:
     )
     routes.use(site)
     path = max(paths, key=paths.__getitem__, default=None)
-    lists = read_lists(site.model_copy(update=found), path, masters, has_members=bool(ensemble))
+    lists = read_lists(site.model_copy(update=sections), path, masters, has_members=bool(ensemble))
     if not lists.daemons.get("mesos_master") and (fixed := list(discovery.fixed_masters())):
         lists.daemons["mesos_master"] = fixed
     discovery.problems, discovery.frameworks = dict.fromkeys(lists.problems), lists.frameworks
     for role, entries in lists.daemons.items():
-        discovery.ports[role] = dict(_placed(discovery, role, _resolved(discovery, access, entries)))
+        discovery.ports[role] = dict(_place_entries(discovery, role, _resolve_entry_names(discovery, access, entries)))
         discovery.announce(discovery.ports[role], role)
 
 
 def _ask_daemons(discovery: Discovery, access: Access) -> None:
-    """Ask each daemon that is listed or runs for its version and flags, also on the hosts that SSH did not reach."""
+    """Ask each listed or running daemon for its version and flags, even without SSH. Set `discovery.reports`."""
     questions = [(key, role, *place) for role in USUAL_PORTS for key, place in discovery.daemons(role).items()]
     if not questions:
         return
@@ -411,14 +415,14 @@ def _ask_daemons(discovery: Discovery, access: Access) -> None:
 
 
 def services_site(discovery: Discovery, access: Access) -> Site:
-    """Return a preliminary site with the protection of the services, and use its routes."""
+    """Return a preliminary site with the services' credentials and TLS settings, and activate its routes."""
     site = protected(access.site([host.login for host in discovery.surveys]), discovery.surveys, access.ca)
     routes.use(site)
     return site
 
 
-def _placed(discovery: Discovery, role: Role, entries: Iterable[ListedDaemon]) -> Iterator[tuple[str, int]]:
-    """Yield an address that identifies the host of each entry, with the port, and note the entries that have none."""
+def _place_entries(discovery: Discovery, role: Role, entries: Iterable[ListedDaemon]) -> Iterator[tuple[str, int]]:
+    """Yield the host address and port of each entry. Store its name in `discovery`, or the entry as `unplaced`."""
     bridges = {address for host in discovery.surveys for address in host.machine.bridges}
     for entry in entries:
         texts = (entry.address, entry.name)
@@ -430,8 +434,8 @@ def _placed(discovery: Discovery, role: Role, entries: Iterable[ListedDaemon]) -
             discovery.unplaced[role, entry.address] = None
 
 
-def _resolved(discovery: Discovery, access: Access, entries: Sequence[ListedDaemon]) -> list[ListedDaemon]:
-    """Return the entries with each name of an unknown host replaced by its address on a host of the cluster."""
+def _resolve_entry_names(discovery: Discovery, access: Access, entries: Sequence[ListedDaemon]) -> list[ListedDaemon]:
+    """Return the entries with the names of unknown hosts replaced by addresses, resolved on a host of the cluster."""
     unknown = [
         entry.address for entry in entries if not is_numeric(entry.address) and not discovery.host(entry.address)
     ]
@@ -450,7 +454,7 @@ def marathon_path(daemons: Sequence[DaemonSurvey]) -> str:
     return next((url[1] for url in urls if url), DEFAULT_PATH)
 
 
-def _absolute(path: Path | None) -> str | None:
+def _format_absolute_path(path: Path | None) -> str | None:
     return str(path.expanduser().absolute()) if path else None
 
 

@@ -1,4 +1,4 @@
-"""Parameters while they are being read: their data, the hosts, and the findings about them."""
+"""The draft of a parameter file: its data and comments, the hosts, and the findings about them."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ class ClusterHost:
     omitted: Mapping[Role, str] = field(default_factory=dict)
 
     def daemon(self, role: Role) -> DaemonSurvey:
-        """Return the master, slave, Marathon or Docker, with its own answer."""
+        """Return the survey of the host's master, slave, Marathon or Docker, merged with that daemon's API answer."""
         daemon = self.survey.daemon(UNITS[role]) if self.survey else DaemonSurvey()
         return daemon.reporting(self.reports[role]) if role in self.reports else daemon
 
     @property
     def member(self) -> MemberSurvey:
-        """Its ZooKeeper, with its own answer."""
+        """The survey of the host's ZooKeeper, merged with that member's answer over the network."""
         member = self.survey.member if self.survey else MemberSurvey()
         return member.reporting(self.reports["zookeeper"]) if "zookeeper" in self.reports else member
 
@@ -139,9 +139,11 @@ class Draft:
         return {host: daemon for host, daemon in daemons.items() if daemon.is_known}
 
     def version(self, name: str, *roles: Role) -> str | None:
-        """Return the value of a parameter for the version of these roles' daemons.
+        """Return the value for the version parameter `name` of these roles. Add overrides and warnings for other
+        versions.
 
-        A rollout installs that version, so the hosts on which it can do so decide. Elsewhere only the numbers matter.
+        A rollout installs that version, so the hosts on which it can do so decide. Elsewhere only the numbers matter. A
+        host whose Marathon is packaged differently becomes read-only.
         """
         daemons = [(host, role) for host in self.hosts for role in roles if role in host.roles and host.version(role)]
         versions = {host.name: host.version(role) or "" for host, role in daemons}
@@ -165,7 +167,10 @@ class Draft:
         return version
 
     def directory(self, name: str, paths: Mapping[str, tuple[str, DaemonProcess | None]]) -> str | None:
-        """Return the most common directory on the hosts. `paths`: the path that each daemon has, and its process."""
+        """Return the most common host path for the parameter `name`. Other paths are handled as in `common`.
+
+        `paths`: each daemon's own path, and its process. Adds a warning for a path that exists only in a container.
+        """
         paths = {host: (path.rstrip("/") or "/", process) for host, (path, process) in paths.items()}
         on_host = {host: process.host_path(path) for host, (path, process) in paths.items() if process}
         if inside := [host for host, path in on_host.items() if path is None]:
@@ -179,7 +184,7 @@ class Draft:
         return self.common(name, {host: path for host, (path, _) in paths.items()})
 
     def entry(self, host: str) -> Section:
-        """Return the data of a host."""
+        """Return a host's entry under `hosts`, which the caller may change."""
         entry: Section = next(entry for entry in self.data["hosts"] if entry["name"] == host)
         return entry
 
@@ -202,17 +207,17 @@ class Draft:
         return most
 
     def override(self, host: str, name: str, value: object) -> None:
-        """Give a host its own value of a parameter."""
+        """Set a host's own value of a parameter, under `overrides` in its entry."""
         self.entry(host).setdefault("overrides", {})[name] = value
 
     def mark_read_only(self, host: str, cause: str) -> None:
-        """Keep rollouts from changing a host. The first cause becomes the comment."""
+        """Set `read_only` in a host's entry, so that no rollout changes it. The first cause becomes the comment."""
         entry = self.entry(host)
         entry["read_only"] = True
         self.notes.setdefault(("hosts", self.data["hosts"].index(entry), "read_only"), cause)
 
     def drop_ins(self, unit: str) -> list[str]:
-        """Return the file names of a unit's drop-ins that no package installed, unless one is not in force yet."""
+        """Return the file names of a unit's drop-ins that no package installed, except those awaiting a restart."""
         daemons = [survey.daemon(unit) for survey in self.having().values()]
         waiting = {name for daemon in daemons for name in daemon.waiting_drop_ins}
         return sorted({name for daemon in daemons for name in daemon.drop_ins} - waiting)
@@ -242,13 +247,13 @@ def cluster_hosts(discovery: Discovery) -> list[ClusterHost]:
     for name, (address, survey) in zip(names, placed.items(), strict=True):
         key = survey.login if survey else address
         reports = {role: discovery.reports[key, role] for role in ROLES if (key, role) in discovery.reports}
-        if roles := tuple(_roles(discovery, address, survey)):
+        if roles := tuple(_detect_roles(discovery, address, survey)):
             hosts.append(ClusterHost(name, address, roles, survey, reports))
-    return _expressible(hosts)
+    return _omit_refused_roles(hosts)
 
 
-def _expressible(hosts: list[ClusterHost]) -> list[ClusterHost]:
-    """Move the roles that a parameter file would refuse to `omitted`. A role that no host has is never made up."""
+def _omit_refused_roles(hosts: list[ClusterHost]) -> list[ClusterHost]:
+    """In `hosts`, move the roles that a parameter file would refuse to `omitted`. Return the same list."""
     for role, facts in ROLES.items():  # each comes after the role that it needs
         having = [position for position, host in enumerate(hosts) if role in host.roles]
         if facts.needs and not any(facts.needs in host.roles for host in hosts):
@@ -264,7 +269,8 @@ def _expressible(hosts: list[ClusterHost]) -> list[ClusterHost]:
     return hosts
 
 
-def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Iterator[Role]:
+def _detect_roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Iterator[Role]:
+    """Yield the roles that run on a host or that the cluster lists for it. An unsurveyed slave also gets docker."""
     if survey is None:
         announced = discovery.announced.get(address, set())
         yield from (role for role in ROLES if role in announced or (role == "docker" and "mesos_slave" in announced))
@@ -293,24 +299,25 @@ def needs_allow_even(members: int) -> bool:
 def without_defaults(data: Section) -> Section:
     """Return the parameters without values that are None or equal the defaults, and without empty sections.
 
-    An empty `apps` stays: its default is the two apps of the document, which a rollout would then deploy.
+    An empty `apps` stays: its default is the two apps of the 2016 guide, which a rollout would then deploy.
     """
     kept = {}
     for name, value in data.items():
         default = SiteParameters.model_fields[name].get_default(call_default_factory=True)
         if isinstance(default, BaseModel):
-            value = _without(value, default.model_dump(mode="json"))
+            value = _strip_defaults(value, default.model_dump(mode="json"))
         if value not in (None, {}, [], default) or (name == "apps" and not value):
             kept[name] = value
     return kept
 
 
-def _without(data: Section, defaults: Mapping[str, Any]) -> Section:
+def _strip_defaults(data: Section, defaults: Mapping[str, Any]) -> Section:
+    """Return a copy of a section without the values that are None or equal `defaults`, at any depth."""
     kept: Section = {}
     for name, value in data.items():
         default = defaults.get(name)
         if isinstance(value, dict) and isinstance(default, dict) and default:
-            value = _without(value, default) or None
+            value = _strip_defaults(value, default) or None
         if value is not None and value != default:
             kept[name] = value
     return kept

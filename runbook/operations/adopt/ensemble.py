@@ -1,4 +1,4 @@
-"""The section `zookeeper`, and the ZooKeeper parameters of individual hosts.
+"""Derive the section `zookeeper`, and the ZooKeeper parameters of individual hosts.
 
 Source: the defaults of ZooKeeper 3.4.6 (QuorumPeerConfig).
 """
@@ -19,18 +19,18 @@ from runbook.services.zookeeper.config import ServerLine
 
 
 def zookeeper(draft: Draft) -> Section:
-    """Return the section for the ensemble. The hosts get `myid` and `observer` where these are not the defaults."""
+    """Return the section `zookeeper`. Add findings, and each host's `myid`, `observer` and overrides, to `draft`."""
     asked = draft.having("zookeeper")
     servers = {myid: server for survey in asked.values() for myid, server in survey.servers.items()}
-    voters = _members(draft, servers)
+    voters = _assign_ids_and_count_voters(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = most_common(ports) or (None, None)
     client_port = next((server.client_port for server in servers.values() if server.client_port), 2181)
 
-    setting = partial(_common_setting, draft)
+    setting = partial(_adopt_common_setting, draft)
     return {
-        **_directories(draft),
-        "user": _user(asked.values()),
+        **_adopt_directories(draft),
+        "user": _find_common_user(asked.values()),
         "start_at_boot": bool(asked) and all(survey.member.start_at_boot for survey in asked.values()),
         "client_port": setting("client_port", "clientPort", client_port),
         "quorum_port": quorum_port,
@@ -42,14 +42,17 @@ def zookeeper(draft: Draft) -> Section:
     }
 
 
-def _member_surveys(draft: Draft) -> dict[str, MemberSurvey]:
+def _get_member_surveys(draft: Draft) -> dict[str, MemberSurvey]:
     return {host.name: host.member for host in draft.hosts if "zookeeper" in host.roles}
 
 
-def _common_setting(draft: Draft, name: str, key: str, default: int) -> int | None:
-    """Return the parameter `name`, from `key` of zoo.cfg. The value with which a member runs overrides its file."""
+def _adopt_common_setting(draft: Draft, name: str, key: str, default: int) -> int | None:
+    """Return the most common value of zoo.cfg's `key` for the parameter `name`; `draft.common` handles other values.
+
+    A running value takes precedence over the file, and adds a warning to `draft`.
+    """
     values = {}
-    for host, member in _member_surveys(draft).items():
+    for host, member in _get_member_surveys(draft).items():
         written = member.config.values
         # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
         has_file = bool(written and member.conf_dir)
@@ -66,10 +69,10 @@ def _common_setting(draft: Draft, name: str, key: str, default: int) -> int | No
     return draft.common(f"zookeeper.{name}", values)
 
 
-def _directories(draft: Draft) -> Section:
-    """Return the parameters for the directories. A host on which the home is unknown becomes read-only."""
-    members = _member_surveys(draft)
-    paths = {host: _paths(member) for host, member in members.items()}
+def _adopt_directories(draft: Draft) -> Section:
+    """Return ZooKeeper's directory parameters. In `draft`, mark a host read-only if its home is unknown."""
+    members = _get_member_surveys(draft)
+    paths = {host: _find_member_directories(member) for host, member in members.items()}
     in_container = {host for host, member in members.items() if member.process and member.process.container}
     on_host = [host for host in draft.having("zookeeper") if host not in in_container]
     if homeless := [host for host in on_host if not (paths[host]["home"] or members[host].problem)]:
@@ -85,17 +88,17 @@ def _directories(draft: Draft) -> Section:
     return directories
 
 
-def _user(surveys: Iterable[HostSurvey]) -> str | None:
+def _find_common_user(surveys: Iterable[HostSurvey]) -> str | None:
     """Return the user of the running members. None if it is root, or if they differ: then each keeps its own."""
     users = {survey.member.user for survey in surveys if survey.member.user}
     return users.pop() if len(users) == 1 and "root" not in users else None
 
 
-def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
-    """Set `myid` and `observer` of the hosts. Return the number of voting members."""
+def _assign_ids_and_count_voters(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
+    """Set `myid` and `observer` in the hosts' entries, unless they are the defaults. Return the number of voters."""
     voters, ensemble = 0, [host for host in draft.hosts if "zookeeper" in host.roles]
     for position, host in enumerate(ensemble, start=1):
-        myid = _listed_id(host, draft.having("zookeeper").values())
+        myid = _find_listed_id(host, draft.having("zookeeper").values())
         if myid is None:  # a single member has no lines `server.N`
             myid = number(host.member.myid) or None
         server = servers.get(myid or 0)
@@ -108,8 +111,8 @@ def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
     return voters
 
 
-def _listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
-    """Return the id that zoo.cfg has for a host. Each line means what it means on the member that has it."""
+def _find_listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
+    """Return a host's id in the members' zoo.cfg, or None. Each name is resolved on the member that lists it."""
     own = {host.address, host.survey.login, *host.survey.machine.spellings} if host.survey else {host.address}
     for member in members:
         for myid, server in member.servers.items():
@@ -118,7 +121,7 @@ def _listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
     return None
 
 
-def _paths(member: MemberSurvey) -> dict[str, str]:
+def _find_member_directories(member: MemberSurvey) -> dict[str, str]:
     """Return the directories of a ZooKeeper by parameter, as it sees them; empty if they are unknown."""
     homes = member.homes
     log_dir = re.search(r"-Dzookeeper\.log\.dir=(.+?)(?= -[-A-Za-z]| org\.apache\.| *$)", member.command)

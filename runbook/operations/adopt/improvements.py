@@ -1,4 +1,4 @@
-"""The section `improvements`: each is on if the cluster has it already, and is otherwise a line to switch on."""
+"""Derive the section `improvements`: a switch is true only if the cluster already has that improvement."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from runbook.site.schema import ImprovementParameters
 
 
 def improvements(draft: Draft) -> dict[str, bool]:
-    """Return all switches. Those of MySQL are taken from the data."""
+    """Return every switch of `improvements`, true if all writable hosts have it. MySQL's come from `draft.data`."""
     hosts = [host for host in draft.hosts if not draft.entry(host.name).get("read_only")]
     rules = [host.survey.rules for host in hosts if host.survey and syslog.ROLES.intersection(host.roles)]
     rotating = [any(text.startswith(syslog.HEADER) for text in files.values()) for files in rules]

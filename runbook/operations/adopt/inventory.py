@@ -1,4 +1,4 @@
-"""The table beside the parameters: the services found, what could not be asked, and what the runbook can do."""
+"""Build the table of a cluster's services: what was found, what could not be asked, and what the runbook can do."""
 
 from __future__ import annotations
 
@@ -66,8 +66,8 @@ class ServiceInventory:
         daemons = (row for row in self.rows if row.service == "zookeeper" or row.service in UNITS.keys() - {"docker"})
         return any(row.support and row.support.level >= SupportLevel.CHANGE for row in daemons)
 
-    def _merged(self) -> list[FoundService]:
-        """Return the rows by service. Those that differ only in their host are one."""
+    def _merge_rows(self) -> list[FoundService]:
+        """Return the rows sorted by service, and merge those that differ only in their host."""
         hosts: dict[FoundService, list[str]] = {}
         services = ["system", *ROLES, *(row.service for row in self.rows)]
         for row in sorted(self.rows, key=lambda row: services.index(row.service)):
@@ -78,7 +78,7 @@ class ServiceInventory:
     def table(self) -> Table:
         """The services as a table."""
         cells = []
-        for row in self._merged():
+        for row in self._merge_rows():
             level, cause = (_SHORT[row.support.level], row.support.cause) if row.support else ("", "")
             cells.append((row.host, row.service, row.found, row.started_by, level, cause, row.unasked))
         columns = ["host", "service", "found", "started by", "the runbook can", "why not more", "not asked"]
@@ -89,16 +89,16 @@ class ServiceInventory:
     def text(self) -> str:
         """The services as lines for a comment."""
         lines = ["The services when this file was written:"]
-        for row in self._merged():
+        for row in self._merge_rows():
             title = f"{row.service} on {row.host}" if row.host else row.service
             started_by = "" if row.started_by in ("", UNKNOWN) else f", started by {row.started_by}"
-            lines += _wrapped(f"{title}: {row.found}{started_by}", 2)
+            lines += _wrap_comment(f"{title}: {row.found}{started_by}", 2)
             for name, text in (("the runbook can", row.can), ("NOT ASKED", row.unasked)):
-                lines += _wrapped(f"{name}: {text}", 6) if text else ()
+                lines += _wrap_comment(f"{name}: {text}", 6) if text else ()
         return "\n".join(lines)
 
 
-def _wrapped(text: str, indent: int) -> list[str]:
+def _wrap_comment(text: str, indent: int) -> list[str]:
     printable = "".join(character if character.isprintable() else " " for character in text)
     blanks = " " * indent
     return textwrap.wrap(printable, WIDTH - 2, initial_indent=blanks, subsequent_indent=f"{blanks}  ")
@@ -106,38 +106,40 @@ def _wrapped(text: str, indent: int) -> list[str]:
 
 def inventory(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> ServiceInventory:
     """Return the services of a cluster. `site`: its parameters."""
-    rows = [row for host in draft.found for row in _of_host(discovery, host)]
-    rows += _without_role(discovery, draft)
-    rows += _of_cluster(discovery, draft, site, workload)
+    rows = [row for host in draft.found for row in _list_host_rows(discovery, host)]
+    rows += _list_rows_without_role(discovery, draft)
+    rows += _list_cluster_rows(discovery, draft, site, workload)
     return ServiceInventory(tuple(rows))
 
 
-def _of_host(discovery: Discovery, host: ClusterHost) -> Iterator[FoundService]:
+def _list_host_rows(discovery: Discovery, host: ClusterHost) -> Iterator[FoundService]:
+    """Yield a row for a host's system, for each of its roles, and for each daemon that could not be read."""
     survey = host.survey
     if survey is None:
         yield FoundService(
-            host.name, "system", UNKNOWN, unasked=_joined([f"SSH: {discovery.unreachable[host.address]}"])
+            host.name, "system", UNKNOWN, unasked=_join_causes([f"SSH: {discovery.unreachable[host.address]}"])
         )
     else:
         platform = survey.platform
         manager = platform and (platform.package_manager or "no package manager")
         name = f"{platform.name}, {manager}, {'' if platform.has_systemd else 'no '}systemd" if platform else UNKNOWN
-        yield FoundService(host.name, "system", name, unasked=_joined(map(": ".join, survey.unread.items())))
+        yield FoundService(host.name, "system", name, unasked=_join_causes(map(": ".join, survey.unread.items())))
     for role, facts in ROLES.items():
         if role in host.roles or role in host.omitted:
-            yield _container(host, role) if facts.created_in else _daemon(host, role)
-        elif not facts.created_in and role not in discovery.asked and (problem := _problem(host, role)):
-            yield FoundService(host.name, role, UNKNOWN, unasked=_joined([f"whether it runs: {problem}"]))
+            yield _build_container_row(host, role) if facts.created_in else _build_daemon_row(host, role)
+        elif not facts.created_in and role not in discovery.asked and (problem := _get_read_problem(host, role)):
+            yield FoundService(host.name, role, UNKNOWN, unasked=_join_causes([f"whether it runs: {problem}"]))
 
 
-def _problem(host: ClusterHost, role: Role) -> str:
+def _get_read_problem(host: ClusterHost, role: Role) -> str:
     return host.member.problem if role == "zookeeper" else host.daemon(role).problem
 
 
-def _daemon(host: ClusterHost, role: Role) -> FoundService:
+def _build_daemon_row(host: ClusterHost, role: Role) -> FoundService:
+    """Return the row of a role's daemon: its version, what started it, and what could not be asked."""
     process = host.process(role)
     report = host.reports.get(role)
-    problem = _problem(host, role)
+    problem = _get_read_problem(host, role)
     if process is None and host.survey is None:
         problem = "SSH did not reach the host"
     elif process is None and not problem and report and not report.problem:
@@ -149,13 +151,13 @@ def _daemon(host: ClusterHost, role: Role) -> FoundService:
         unasked.append(host.survey.containers.problem)
     if role != "zookeeper":
         unasked += host.daemon(role).undetermined[:1]
-    started_by = _starter(host, role, problem)
-    found = _with_omission(host, role, host.version(role) or UNKNOWN)
-    return FoundService(host.name, role, found, started_by, _joined(unasked), host.support(role))
+    started_by = _describe_starter(host, role, problem)
+    version = _append_omission(host, role, host.version(role) or UNKNOWN)
+    return FoundService(host.name, role, version, started_by, _join_causes(unasked), host.support(role))
 
 
-def _starter(host: ClusterHost, role: Role, problem: str) -> str:
-    """Name what has started the daemon of a role. `problem`: why its process could not be read."""
+def _describe_starter(host: ClusterHost, role: Role, problem: str) -> str:
+    """Return the unit or container that started a role's daemon. `problem`: why its process could not be read."""
     process = host.process(role)
     if process is not None:
         if process.container:
@@ -168,27 +170,27 @@ def _starter(host: ClusterHost, role: Role, problem: str) -> str:
     return "nothing: it is stopped"
 
 
-def _container(host: ClusterHost, role: Role) -> FoundService:
+def _build_container_row(host: ClusterHost, role: Role) -> FoundService:
     assert host.survey is not None
     containers = host.survey.containers
     section = (containers.registry if role == "registry" else containers.web_ui) or {}
-    found = _with_omission(host, role, section["image"])
+    found = _append_omission(host, role, section["image"])
     return FoundService(host.name, role, found, f"container {section['container']}", support=host.support(role))
 
 
-def _with_omission(host: ClusterHost, role: Role, found: str) -> str:
+def _append_omission(host: ClusterHost, role: Role, found: str) -> str:
     return f"{found} (not in the parameters: {host.omitted[role]})" if role in host.omitted else found
 
 
-def _without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
-    """Yield what was named or listed, and has no entry under `hosts`."""
+def _list_rows_without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
+    """Yield a row for each address or host that was named or listed, but has no role."""
     described = {host.survey.login if host.survey else host.address for host in draft.found}
     for address, reason in discovery.unreachable.items():
         if address not in described:
-            yield FoundService(address, "system", UNKNOWN, unasked=_joined([f"SSH: {reason}"]))
+            yield FoundService(address, "system", UNKNOWN, unasked=_join_causes([f"SSH: {reason}"]))
     for survey in discovery.surveys:
         if survey.login not in described:
-            yield FoundService(survey.login, "system", "no service was found", unasked=_joined(survey.problems))
+            yield FoundService(survey.login, "system", "no service was found", unasked=_join_causes(survey.problems))
     unplaced = [*discovery.unplaced]
     unplaced += (
         (role, address) for address, roles in discovery.announced.items() if not is_address(address) for role in roles
@@ -197,16 +199,19 @@ def _without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
         yield FoundService("", role, UNKNOWN, unasked=f"it is listed as {address}, which does not identify a host")
 
 
-def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
+def _list_cluster_rows(
+    discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload
+) -> Iterator[FoundService]:
+    """Yield the rows that belong to no host: lists that failed, registries, apps, MySQL and frameworks."""
     if discovery.problems:
-        yield FoundService("", "further hosts", UNKNOWN, unasked=_joined(discovery.problems))
-    yield from _other_registries(draft, workload)
-    yield from _apps_and_mysql(draft, site, workload)
-    yield _frameworks(discovery)
+        yield FoundService("", "further hosts", UNKNOWN, unasked=_join_causes(discovery.problems))
+    yield from _list_other_registry_rows(draft, workload)
+    yield from _list_app_and_mysql_rows(draft, site, workload)
+    yield _build_frameworks_row(discovery)
 
 
-def _other_registries(draft: Draft, workload: MarathonWorkload) -> Iterator[FoundService]:
-    """Yield the registries that run as apps, or state that the cluster has none at all."""
+def _list_other_registry_rows(draft: Draft, workload: MarathonWorkload) -> Iterator[FoundService]:
+    """Yield a row for each registry that runs as an app, or one row if no registry was found at all."""
     registries = list(filter(is_registry, workload.apps))
     for app in registries:
         yield FoundService("", "registry", f"{image_of(app)} (under `apps`)", f"app {app['id']}")
@@ -214,17 +219,18 @@ def _other_registries(draft: Draft, workload: MarathonWorkload) -> Iterator[Foun
         hidden = [host.name for host in draft.found if host.survey is None or host.survey.containers.problem]
         unasked = f"the containers of {', '.join(hidden)}" if hidden else ""
         found = UNKNOWN if hidden else "no container on these hosts"
-        if used := _registries(workload):
+        if used := _list_image_registries(workload):
             found += f"; apps pull from {', '.join(used)}"
         yield FoundService("", "registry", found, unasked=unasked)
 
 
-def _apps_and_mysql(draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
+def _list_app_and_mysql_rows(draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
+    """Yield one row that counts the apps and pods, and one for MySQL."""
     if workload.problem:
-        yield FoundService("", "apps", UNKNOWN, unasked=_joined([workload.problem]))
+        yield FoundService("", "apps", UNKNOWN, unasked=_join_causes([workload.problem]))
         yield FoundService("", "mysql", UNKNOWN, unasked="it would be one of the apps")
         return
-    database = _database(workload)
+    database = _find_mysql_app(workload)
     apps = [app for app in workload.apps if not is_temporary(app) and app is not database]
     found = f"{plural(len(apps), 'app')} besides MySQL" if database else plural(len(apps), "app")
     if (left_out := len(apps) - len(draft.data.get("apps", ()))) > 0:
@@ -240,7 +246,7 @@ def _apps_and_mysql(draft: Draft, site: Site, workload: MarathonWorkload) -> Ite
         yield FoundService("", "mysql", "none among the apps")
 
 
-def _frameworks(discovery: Discovery) -> FoundService:
+def _build_frameworks_row(discovery: Discovery) -> FoundService:
     if discovery.frameworks is None:
         return FoundService("", "frameworks", UNKNOWN, unasked="no leading master answered")
     if discovery.frameworks:
@@ -248,18 +254,18 @@ def _frameworks(discovery: Discovery) -> FoundService:
     return FoundService("", "frameworks", "none besides Marathon")
 
 
-def _registries(workload: MarathonWorkload) -> list[str]:
+def _list_image_registries(workload: MarathonWorkload) -> list[str]:
     """Return the registries in the names of the apps' images. A first part is one if it has a dot or a port."""
     names = (image_of(app).partition("/") for app in workload.apps if docker_of(app))
     return sorted({first for first, slash, _ in names if slash and ("." in first or ":" in first)})
 
 
-def _database(workload: MarathonWorkload) -> App | None:
+def _find_mysql_app(workload: MarathonWorkload) -> App | None:
     database = mysql_id(workload.apps)
     return next((app for app in workload.apps if app["id"] == database), None)
 
 
-def _joined(causes: Iterable[str]) -> str:
+def _join_causes(causes: Iterable[str]) -> str:
     """Return causes on one line, without their hints and secrets."""
     lines = (cause.partition("\n  hint: ")[0].replace("\n", " ") for cause in causes if cause)
     return mask("; ".join(lines))

@@ -1,4 +1,4 @@
-"""The cluster's own lists of its masters, slaves, instances of Marathon and frameworks.
+"""Read the cluster's own lists of its masters, slaves, instances of Marathon and frameworks.
 
 Each list has two sources, so that one silent service does not hide the others. The masters are in their znodes, or
 are those that daemons name. The instances are in their znodes, or behind the `webui_url` of their framework.
@@ -56,7 +56,7 @@ class ClusterLists:
 
     @contextmanager
     def asking(self, subject: str) -> Iterator[None]:
-        """Note the error of a service, and go on."""
+        """Catch a ServiceError in the block, and add it to `problems`."""
         try:
             yield
         except ServiceError as error:
@@ -64,14 +64,14 @@ class ClusterLists:
 
 
 def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_members: bool = True) -> ClusterLists:
-    """Ask the services. `site` has the members of ZooKeeper, the protection, and the likely znode of Marathon.
+    """Ask ZooKeeper, Mesos and Marathon for the lists. `site` has the members, credentials and Marathon's znode.
 
     `path`: the znode of the masters, if a daemon names it. `masters`: `host:port` of the masters known so far.
     """
     lists = ClusterLists()
     if has_members:
         with lists.asking("the masters"), session_of(site) as zookeeper:
-            election = read_election(zookeeper, path) if path else _only_election(zookeeper)
+            election = read_election(zookeeper, path) if path else _find_only_election(zookeeper)
             named = [ListedDaemon.at(master.address, without_port(master.name)) for master in election.masters]
             lists.daemons["mesos_master"] = named
             is_local = is_relative(site.hosts[0].address)
@@ -82,7 +82,7 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
             ]
     frameworks: list[FrameworkRecord] = []
     with lists.asking("the slaves and frameworks"):
-        state = _state(site, masters)
+        state = _fetch_cluster_state(site, masters)
         slaves = (ListedDaemon.at(slave.endpoint, slave.hostname) for slave in state.slaves)
         lists.daemons["mesos_slave"] = list(slaves)
         frameworks, lists.frameworks = state.frameworks, []
@@ -91,10 +91,10 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
         with lists.asking("the instances of Marathon"):
             instances = [instance.address for instance in members_of(site)]
             lists.daemons["marathon"] = []
-    own = _marathon_among(frameworks, instances)
+    own = _find_marathon_framework(frameworks, instances)
     if own is not None and not instances:
         with lists.asking("the instances of Marathon at its webui_url"):
-            instances = _instances_behind(site, own)
+            instances = _find_marathon_instances(site, own)
     if instances:
         lists.daemons["marathon"] = list(map(ListedDaemon.at, instances))
     if lists.frameworks is not None:
@@ -102,11 +102,11 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
     return lists
 
 
-def _only_election(zookeeper: KazooClient) -> Election:
-    """Find the masters below the first two levels of znodes. Raises ServiceError if several clusters are there."""
-    tops = _children(zookeeper, "")
-    for paths in (tops, (path for top in tops for path in _children(zookeeper, top))):
-        used = [path for path in paths if any("/json.info_" in child for child in _children(zookeeper, path))]
+def _find_only_election(zookeeper: KazooClient) -> Election:
+    """Return the masters' election in the first two levels of znodes. Raises ServiceError if there are several."""
+    tops = _list_child_paths(zookeeper, "")
+    for paths in (tops, (path for top in tops for path in _list_child_paths(zookeeper, top))):
+        used = [path for path in paths if any("/json.info_" in child for child in _list_child_paths(zookeeper, path))]
         if len(used) > 1:
             raise UnexpectedAnswer(f"several clusters use this ZooKeeper: {', '.join(used)}", "name a master")
         if used:
@@ -114,14 +114,14 @@ def _only_election(zookeeper: KazooClient) -> Election:
     return Election()
 
 
-def _children(zookeeper: KazooClient, path: str) -> list[str]:
+def _list_child_paths(zookeeper: KazooClient, path: str) -> list[str]:
     try:
         return [f"{path}/{name}" for name in zookeeper.get_children(path or "/")]
     except (NoAuthError, NoNodeError):  # those of other applications
         return []
 
 
-def _state(site: Site, addresses: Sequence[str]) -> ClusterState:
+def _fetch_cluster_state(site: Site, addresses: Sequence[str]) -> ClusterState:
     if not addresses:
         raise ServiceError("no master is known that this machine can ask", "name the host of a master")
     protection = Protection.of_mesos(site)
@@ -130,11 +130,11 @@ def _state(site: Site, addresses: Sequence[str]) -> ClusterState:
         return masters.cluster()
 
 
-def _marathon_among(frameworks: Sequence[FrameworkRecord], instances: Sequence[str]) -> FrameworkRecord | None:
+def _find_marathon_framework(frameworks: Sequence[FrameworkRecord], instances: Sequence[str]) -> FrameworkRecord | None:
     """Return the framework of the cluster's own Marathon: by its address, by its name, or by its answer."""
     active = sorted(frameworks, key=lambda framework: not framework.active)
     for framework in active:
-        if _web_address(framework) in instances:
+        if _parse_web_address(framework) in instances:
             return framework
     for framework in active:
         if framework.name == "marathon":
@@ -145,8 +145,8 @@ def _marathon_among(frameworks: Sequence[FrameworkRecord], instances: Sequence[s
 
 
 def _answers_as_marathon(framework: FrameworkRecord) -> bool:
-    """Ask without credentials, because it may be any program."""
-    if not _web_address(framework):
+    """Return whether a framework's web UI answers as Marathon. Sends no credentials: it may be any program."""
+    if not _parse_web_address(framework):
         return False
     try:
         with Marathon({framework.name: framework.webui_url or ""}) as marathon:
@@ -156,7 +156,7 @@ def _answers_as_marathon(framework: FrameworkRecord) -> bool:
     return True
 
 
-def _web_address(framework: FrameworkRecord) -> str:
+def _parse_web_address(framework: FrameworkRecord) -> str:
     """Return `host:port` of a framework's web UI; empty if it has no valid URL."""
     with suppress(ValueError):
         url = urlsplit(framework.webui_url or "")
@@ -165,9 +165,12 @@ def _web_address(framework: FrameworkRecord) -> str:
     return ""
 
 
-def _instances_behind(site: Site, framework: FrameworkRecord) -> list[str]:
-    """Return the instances in the znodes that Marathon itself names, or else its leader. The URL may be a proxy's."""
-    if not (address := _web_address(framework)):
+def _find_marathon_instances(site: Site, framework: FrameworkRecord) -> list[str]:
+    """Return `host:port` of the instances in the znodes that Marathon names, or else that of its leader.
+
+    Marathon is asked at its framework's `webui_url`, which may be a proxy's.
+    """
+    if not (address := _parse_web_address(framework)):
         raise ServiceError("it has no webui_url", "name the host of an instance")
     with marathon_at(site, [address]) as marathon:
         info = marathon.info()

@@ -1,4 +1,4 @@
-"""The ZooKeeper of a host, found without parameters. Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4."""
+"""Find and read the ZooKeeper of a host without parameters. Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ class MemberSurvey:
 
     @property
     def running(self) -> bool:
-        """Whether it has a process, or answers."""
+        """Whether the member has a process, or answers over the network."""
         return bool(self.pid or (self.report and not self.report.problem))
 
     def reporting(self, report: DaemonAnswer) -> MemberSurvey:
-        """Return the member with its own answer, which stands in for a zoo.cfg that was not read."""
+        """Return a copy with the member's network answer, which replaces a zoo.cfg that was not read."""
         if report.problem or (self.pid and self.config.values):
             return replace(self, report=report)
         text = "".join(f"{key}={value}\n" for key, value in report.flags.items() if _REPORTED.fullmatch(key))
@@ -81,8 +81,8 @@ class MemberSurvey:
                 newest = processes[-1]
                 member = cls(newest.pid, process=DaemonProcess(newest.pid, newest.user, (), {}, ""))
             elif contained := in_container(host, "zookeeper"):
-                return cls._in_container(host, contained)
-            member = replace(cls._on_host(host, processes), process=member.process)
+                return cls._read_in_container(host, contained)
+            member = replace(cls._read_on_host(host, processes), process=member.process)
             if member.process is None:
                 return member
             unit = unit_of(host, processes[-1]).removesuffix(".service")
@@ -91,40 +91,44 @@ class MemberSurvey:
             return replace(member, problem=error.message)
 
     @classmethod
-    def _in_container(cls, host: HostFacts, contained: ContainedProcess) -> MemberSurvey:
-        """Read a server through the root directory of its process. Its home and its user are not the host's."""
+    def _read_in_container(cls, host: HostFacts, contained: ContainedProcess) -> MemberSurvey:
+        """Read a server in a container through its process's root directory. Its home and user are left empty."""
         server, container = contained.process, contained.container
         process = DaemonProcess(server.pid, server.user, (), {}, "", container=container.name, mounts=container.mounts)
         process = replace(process, published=container.published_ports)
 
         def inside(path: str) -> str:
-            return contained.inside(posixpath.normpath(_absolute(server, path)))
+            return contained.inside(posixpath.normpath(_resolve_path(server, path)))
 
         config = ConfigFiles(host, inside(server.arguments[-1])).static or ZooCfg("")
         if dynamic := config.values.get("dynamicConfigFile"):
             config = config.joined(ConfigFiles(host, inside(dynamic)).static)
-        conf_dir = posixpath.dirname(_absolute(server, server.arguments[-1]))
-        myid = _myid(host, inside(config.values.get("dataDir", "")))
+        conf_dir = posixpath.dirname(_resolve_path(server, server.arguments[-1]))
+        myid = _read_myid(host, inside(config.values.get("dataDir", "")))
         return cls(server.pid, server.command, config=config, conf_dir=conf_dir, myid=myid, process=process)
 
     @classmethod
-    def _on_host(cls, host: HostFacts, processes: Sequence[ProcessDetails]) -> MemberSurvey:
+    def _read_on_host(cls, host: HostFacts, processes: Sequence[ProcessDetails]) -> MemberSurvey:
+        """Read the configuration, directories and id of the last of `processes`; without one, use the usual zoo.cfg."""
         process = processes[-1] if processes else ProcessDetails(0, user="")
         path = posixpath.join(process.directory, process.arguments[-1]) if processes else f"{_CONF_DIR}/zoo.cfg"
-        homes = [*(file.path for pattern in _HOMES for file in matching_files(host, pattern)), *_class_path(process)]
+        homes = [
+            *(file.path for pattern in _HOMES for file in matching_files(host, pattern)),
+            *_guess_homes_from_class_path(process),
+        ]
         config, conf_dir, pid_dir, myid = ZooCfg(""), "", "", ""
         if path.startswith("/") and (static := ConfigFiles(host, path).static) is not None:
             config = static
             if dynamic := static.values.get("dynamicConfigFile"):
-                config = static.joined(ConfigFiles(host, _absolute(process, dynamic)).static)
+                config = static.joined(ConfigFiles(host, _resolve_path(process, dynamic)).static)
             # zkServer.sh names the directory through a link in its home.
             conf_dir, usual = host.existing([RealPath(posixpath.dirname(path)), RealPath(_CONF_DIR)])
             homes.append(posixpath.dirname(conf_dir))
             if conf_dir == usual:
                 conf_dir = _CONF_DIR
-            data_dir = _absolute(process, static.values.get("dataDir", ""))
-            pid_dir = _pid_dir(host, process, data_dir)
-            myid = _myid(host, data_dir)
+            data_dir = _resolve_path(process, static.values.get("dataDir", ""))
+            pid_dir = _find_pid_dir(host, process, data_dir)
+            myid = _read_myid(host, data_dir)
         scripts = host.existing(PathStatus(f"{home}/bin/zkServer.sh") for home in dict.fromkeys(homes))
         homes = [script.path.removesuffix("/bin/zkServer.sh") for script in scripts if script.mode & 0o111]
         units = matching_files(host, f"/etc/systemd/system/*.wants/{UNIT}")
@@ -134,22 +138,23 @@ class MemberSurvey:
         )
 
 
-def _myid(host: HostFacts, data_dir: str) -> str:
+def _read_myid(host: HostFacts, data_dir: str) -> str:
     return re.sub("[^0-9]", "", (text_of(host, f"{data_dir}/myid") or "").partition("\n")[0])
 
 
-def _absolute(process: ProcessDetails, path: str) -> str:
+def _resolve_path(process: ProcessDetails, path: str) -> str:
     return posixpath.join(process.directory or "/", path)
 
 
-def _class_path(process: ProcessDetails) -> Iterator[str]:
+def _guess_homes_from_class_path(process: ProcessDetails) -> Iterator[str]:
     """Yield the directories that the class path suggests as the home."""
     for entry in sorted(":".join(process.arguments).split(":")):
         if match := re.fullmatch(r"(/.*?)(/bin/[.][.])?(/lib)?/[^/]*(jar|[*])", entry):
             yield match[1]
 
 
-def _pid_dir(host: HostFacts, process: ProcessDetails, data_dir: str) -> str:
+def _find_pid_dir(host: HostFacts, process: ProcessDetails, data_dir: str) -> str:
+    """Return the directory whose pid file holds the pid of `process`; empty if there is none."""
     named = posixpath.dirname((process.variables or {}).get("ZOOPIDFILE", ""))
     directories = (named, "/run/zookeeper", "/var/run/zookeeper", data_dir)
     files = [FileText(f"{directory}/{_PID_FILE}") for directory in directories if directory.startswith("/")]

@@ -1,4 +1,4 @@
-"""The section `mesos`, and the resources of individual slaves.
+"""Derive the section `mesos`, and the resources of individual slaves.
 
 If a flag is not set, its default counts as its value: a slave without `--containerizers` has `containerizers: mesos`.
 Source: the defaults of Mesos 0.28 (`src/master/flags.cpp`, `src/slave/flags.cpp`).
@@ -23,7 +23,7 @@ _EXPRESSIBLE = {("cpus", "*"), ("mem", "*"), ("ports", "*")}
 
 
 def mesos(draft: Draft) -> Section:
-    """Return the section for masters and slaves. Resources that differ between slaves are set per host."""
+    """Return the section `mesos`. Add findings, and the values in which single hosts differ, to `draft`."""
     masters, slaves = draft.daemons("mesos_master"), draft.daemons("mesos_slave")
     users = [("zk", masters), ("master", slaves), ("master", draft.daemons("marathon"))]
     urls = [(host, daemon.flag(name) or "") for name, daemons in users for host, daemon in daemons.items()]
@@ -42,51 +42,56 @@ def mesos(draft: Draft) -> Section:
         "version": version,
         "packaging": None if implied == {packaging} else packaging,
         "zk_path": draft.common("mesos.zk_path", paths),
-        "cluster": draft.common("mesos.cluster", _flags(masters, "cluster", None)),
-        "master": _master(draft, masters),
-        "slave": _slave(draft, slaves) if slaves else {},
+        "cluster": draft.common("mesos.cluster", _get_flag_by_host(masters, "cluster", None)),
+        "master": _adopt_master_section(draft, masters),
+        "slave": _adopt_slave_section(draft, slaves) if slaves else {},
     }
 
 
-def _master(draft: Draft, masters: Mapping[str, DaemonSurvey]) -> Section:
+def _adopt_master_section(draft: Draft, masters: Mapping[str, DaemonSurvey]) -> Section:
+    """Return the section `mesos.master`. Add the values in which single hosts differ to `draft`."""
     return {
-        "port": draft.common("mesos.master.port", _ports(masters, 5050)),
-        "work_dir": _directory(draft, "mesos.master.work_dir", masters),
-        "log_dir": _directory(draft, "mesos.master.log_dir", masters),
+        "port": draft.common("mesos.master.port", _get_port_by_host(masters, 5050)),
+        "work_dir": _adopt_directory(draft, "mesos.master.work_dir", masters),
+        "log_dir": _adopt_directory(draft, "mesos.master.log_dir", masters),
         "allow_even": needs_allow_even(sum("mesos_master" in host.roles for host in draft.hosts)),
         "allowed_drop_ins": draft.drop_ins(MASTER),
     }
 
 
-def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
+def _adopt_slave_section(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
+    """Return the section `mesos.slave`. Add the values in which single hosts differ to `draft`."""
+
     def flag(name: str, default: str) -> str | None:
-        return draft.common(f"mesos.slave.{name}", _flags(slaves, name, default))
+        return draft.common(f"mesos.slave.{name}", _get_flag_by_host(slaves, name, default))
 
     return {
-        "port": draft.common("mesos.slave.port", _ports(slaves, DEFAULT_PORT)),
-        "work_dir": _directory(draft, "mesos.slave.work_dir", slaves, DEFAULT_WORK_DIR),
+        "port": draft.common("mesos.slave.port", _get_port_by_host(slaves, DEFAULT_PORT)),
+        "work_dir": _adopt_directory(draft, "mesos.slave.work_dir", slaves, DEFAULT_WORK_DIR),
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
-        **_resources(draft, slaves),
+        **_adopt_resources(draft, slaves),
         "allow_cgroup_v2": any(host.cgroup_v2 and host.runs("mesos_slave") for host in draft.having().values()),
         "allowed_drop_ins": draft.drop_ins(SLAVE),
     }
 
 
-def _flags(daemons: Mapping[str, DaemonSurvey], name: str, default: str | None) -> dict[str, str | None]:
+def _get_flag_by_host(daemons: Mapping[str, DaemonSurvey], name: str, default: str | None) -> dict[str, str | None]:
     return {host: daemon.flag(name) or default for host, daemon in daemons.items()}
 
 
-def _ports(daemons: Mapping[str, DaemonSurvey], default: int) -> dict[str, int | None]:
+def _get_port_by_host(daemons: Mapping[str, DaemonSurvey], default: int) -> dict[str, int | None]:
     return {host: number(daemon.port("port", default)) for host, daemon in daemons.items()}
 
 
-def _directory(draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], default: str | None = None) -> str | None:
-    paths = _flags(daemons, name.rpartition(".")[2], default)
+def _adopt_directory(
+    draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], default: str | None = None
+) -> str | None:
+    paths = _get_flag_by_host(daemons, name.rpartition(".")[2], default)
     return draft.directory(name, {host: (path, daemons[host].process) for host, path in paths.items() if path})
 
 
-def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
+def _adopt_resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
     """Return the resources and attributes common to the slaves, and add the others to each host's entry."""
     offers: dict[str, Mapping[tuple[str, str], Value]] = {}
     attributes: dict[str, dict[str, str]] = {}
@@ -115,27 +120,27 @@ def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
 def _split_offers(
     draft: Draft, offers: Mapping[str, Mapping[tuple[str, str], Value]]
 ) -> tuple[Section, dict[str, Section]]:
-    """Return the usual resources, and the amounts in which each host differs. Other ports become overrides."""
+    """Return the shared resources, and each host's differing cpus and mem. Add other ports to `draft` as overrides."""
     # The flag of a slave with roles or further resources stays as found, so its values are no model for the others.
     plain = [host for host, offer in offers.items() if offer.keys() <= _EXPRESSIBLE] or list(offers)
-    ports = {host: str(_total(offer, "ports") or DEFAULT_PORTS) for host, offer in offers.items()}
+    ports = {host: str(_sum_resource(offer, "ports") or DEFAULT_PORTS) for host, offer in offers.items()}
     shared: Section = {"ports": most_common([ports[host] for host in plain])}
     for host, ranges in ports.items():
         if ranges != shared["ports"]:
             draft.override(host, "mesos.slave.ports", ranges)
     own: dict[str, Section] = {host: {} for host in offers}
     for name in ("cpus", "mem"):
-        values = {host: _total(offer, name) for host, offer in offers.items()}
+        values = {host: _sum_resource(offer, name) for host, offer in offers.items()}
         # `null` for a host means the shared value, so there is none if any slave leaves the amount to Mesos.
         usual = None if None in values.values() else most_common([values[host] for host in plain])
-        shared[name] = _plain(usual)
+        shared[name] = _drop_zero_fraction(usual)
         for host, value in values.items():
             if value != usual:
-                own[host][name] = _plain(value)
+                own[host][name] = _drop_zero_fraction(value)
     return shared, own
 
 
-def _total(offer: Mapping[tuple[str, str], Value], name: str) -> Value | None:
+def _sum_resource(offer: Mapping[tuple[str, str], Value], name: str) -> Value | None:
     """Return the sum of a resource over all roles; None if the slave leaves it to Mesos."""
     values = [value for (resource, _), value in offer.items() if resource == name]
     if ranges := [value for value in values if isinstance(value, PortRanges)]:
@@ -144,6 +149,6 @@ def _total(offer: Mapping[tuple[str, str], Value], name: str) -> Value | None:
     return round(sum(amounts), 3) if amounts else None  # Mesos counts in thousandths
 
 
-def _plain(value: Value | None) -> Value | int | None:
+def _drop_zero_fraction(value: Value | None) -> Value | int | None:
     """Return a number without a fraction as an int, which YAML shows without `.0`."""
     return int(value) if isinstance(value, float) and value.is_integer() else value

@@ -1,4 +1,4 @@
-"""Mistakes that a cluster inherited from the source document, each with the section that caused it.
+"""Find mistakes that a cluster inherited from the 2016 guide, each with the section that caused it.
 
 `leftovers` finds the mistakes that left files or containers behind; this module finds the rest.
 """
@@ -20,13 +20,13 @@ from runbook.site import Role, Site
 
 
 def mistakes(draft: Draft) -> Iterator[Finding]:
-    """Yield the mistakes in what the hosts reported."""
-    return (Finding(*texts, Severity.WARNING) for texts in _mistakes(draft))
+    """Yield a warning for each mistake that the surveys of the hosts show."""
+    return (Finding(*texts, Severity.WARNING) for texts in _find_mistakes(draft))
 
 
-def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
+def _find_mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
     """Yield host, cause, evidence and hint of each mistake."""
-    for host, slave in _changeable(draft, "mesos_slave").items():
+    for host, slave in _select_changeable_daemons(draft, "mesos_slave").items():
         containerizers = slave.flag("containerizers") or "mesos"
         if not runs_docker(containerizers):
             hint = "set mesos.slave.containerizers: docker,mesos, and run chapter 3"
@@ -47,14 +47,14 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             yield host, "8.2: the web UI has a generated name", name, hint
 
 
-def _changeable(draft: Draft, role: Role) -> dict[str, DaemonSurvey]:
-    """Return the daemons that the chapters can correct. The document has set up no others."""
+def _select_changeable_daemons(draft: Draft, role: Role) -> dict[str, DaemonSurvey]:
+    """Return a role's daemons that the chapters can correct, by host. The 2016 guide sets up no others."""
     hosts = {host.name for host in draft.hosts if host.allows(role, SupportLevel.CHANGE)}
     return {host: daemon for host, daemon in draft.daemons(role).items() if host in hosts}
 
 
 def left_behind(site: Site, hosts: Hosts) -> Iterator[Finding]:
-    """Yield the leftovers of a manual installation (as in the document) on each host that answers."""
+    """Yield the leftovers of a manual installation (as in the 2016 guide) on each host that answers."""
     for host, items in leftovers.ask(site, hosts).items():
         for item in items:
             if isinstance(item, Unknown):

@@ -1,6 +1,6 @@
-"""MySQL's app as the section `mysql`: its parameters, the runbook's own additions, and the rest as its definition.
+"""Convert MySQL's app to the section `mysql`: parameters, the runbook's own additions, and the remaining definition.
 
-Sources: the document's mysql.json (6.2); the variables of docker-library/mysql.
+Sources: the 2016 guide's mysql.json (6.2); the variables of docker-library/mysql.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def mysql_id(running: Sequence[App]) -> str | None:
     """Return the id of the app for the section `mysql`: the default one, or the only MySQL (with a volume)."""
     apps = [app for app in running if docker_of(app) and not is_temporary(app)]
     named = [app["id"] for app in apps if app["id"].strip("/") == MYSQL]
-    with_root = [app for app in apps if any(map(_sets_root, app.get("env") or ()))]
+    with_root = [app for app in apps if any(map(_is_root_password_variable, app.get("env") or ()))]
     with_volume = [app["id"] for app in with_root if data_volume(app)]
     ids: list[str] = named or with_volume or [app["id"] for app in with_root if _has_server_image(app)]
     return ids[0] if len(ids) == 1 else None
@@ -60,7 +60,7 @@ def has_mysql_data(app: App) -> bool:
     return any(volume.mounted_at.rstrip("/") == DATA for volume in data_volumes(app))
 
 
-def _sets_root(variable: str) -> bool:
+def _is_root_password_variable(variable: str) -> bool:
     return variable.startswith((ROOT_PASSWORD, "MYSQL_ALLOW_EMPTY_PASSWORD"))
 
 
@@ -81,25 +81,25 @@ class AdoptedMySql:
 
     @classmethod
     def of(cls, app: App, definition: App, slaves: Mapping[str, str]) -> AdoptedMySql:
-        """Describe `app`, which has this `definition`. `slaves` maps addresses to the names of the slaves."""
+        """Build the section from `app` and a copy of its `definition`. `slaves` maps addresses to the slaves' names."""
         definition = copy.deepcopy(definition)
-        section: dict[str, Any] = {"app": app["id"].strip("/"), "container_port": _port(app)}
+        section: dict[str, Any] = {"app": app["id"].strip("/"), "container_port": _find_server_port(app)}
         for name, place in places(definition, section["container_port"]).items():
             if _is_accepted(name, value := value_at(definition, place)):
                 section[name] = value
                 definition = with_values(definition, {place: PREFIX + name})
         definition["container"]["docker"]["image"] = f"{PREFIX}image"
-        section["host"] = _host(app, slaves)
+        section["host"] = _find_data_host(app, slaves)
         for rule in definition.get("constraints", ()):
             if section["host"] and rule[2:] == hosts_of(app) == [tied_to({"constraints": [rule]})]:
                 rule[2] = f"{PREFIX}host"
-        secrets = _take_passwords(definition, section)
+        secrets = _extract_passwords(definition, section)
         shown = {name: section[parameter] for name, parameter in PASSWORDS.items() if section.get(parameter) in secrets}
         improvements = {
-            "mysql_password_files": _take_password_files(definition, section["app"]),
-            "mysql_health_check": _take_health_check(definition, section["container_port"]),
+            "mysql_password_files": _remove_password_files(definition, section["app"]),
+            "mysql_health_check": _remove_health_check(definition, section["container_port"]),
         }
-        if days := _template_log_days(definition):
+        if days := _find_binary_log_days(definition):
             section["binary_log_days"] = days
             definition["cmd"] = TEMPLATE["cmd"]
         if not _is_template(definition):
@@ -120,16 +120,16 @@ def _is_accepted(name: str, value: Any) -> bool:
     return mysql.mem > MYSQL_DOES_NOT_START and mysql.instances == 1 and not is_reserved
 
 
-def _port_setting(app: App) -> str:
+def _find_port_setting(app: App) -> str:
     command = " ".join([app.get("cmd") or "", *(app.get("args") or ())])
     if options := re.findall(r"(?:--port[= ]|\s-P ?)[\"']?([${\w]+)", command):
         return str(options[-1])
     return str((app.get("env") or {}).get("MYSQL_TCP_PORT", ""))
 
 
-def _port(app: App) -> int:
+def _find_server_port(app: App) -> int:
     """Return the port of the server in its container, as far as the app shows it."""
-    setting = _port_setting(app)
+    setting = _find_port_setting(app)
     if setting.isdecimal():
         return int(setting)
     if "PORT" in setting and (assigned := value_at(app, ("tasks", 0, "ports", 0))):
@@ -137,18 +137,18 @@ def _port(app: App) -> int:
     return _DEFAULTS.container_port
 
 
-def _host(app: App, slaves: Mapping[str, str]) -> str | None:
+def _find_data_host(app: App, slaves: Mapping[str, str]) -> str | None:
     """Return the name of the one slave that has the data; None if it is not known. A slave may announce its name."""
     by_name = {name: name for name in slaves.values()}
     names = {slaves.get(host) or by_name.get(host.partition(".")[0]) for host in hosts_of(app)}
     return names.pop() if len(names) == 1 else None
 
 
-# These take something out of a definition.
+# These change the definition that they are given.
 
 
-def _take_passwords(definition: App, section: dict[str, Any]) -> dict[str, str]:
-    """Give the section a reference for each password that an account has, and return the values by reference."""
+def _extract_passwords(definition: App, section: dict[str, Any]) -> dict[str, str]:
+    """Put password references into `section` and placeholders into `definition`. Return the passwords by reference."""
     environment, secrets = definition.get("env", {}), {}
     is_needed = {
         ROOT_PASSWORD: not has_empty_root_password(definition),
@@ -164,7 +164,8 @@ def _take_passwords(definition: App, section: dict[str, Any]) -> dict[str, str]:
     return secrets
 
 
-def _take_password_files(definition: App, name: str) -> bool:
+def _remove_password_files(definition: App, name: str) -> bool:
+    """Replace the runbook's password files in `definition` with plain variables. Return whether it had them."""
     environment, volume = definition.get("env", {}), additions.secrets_volume(name)
     variables = [item for item in PASSWORDS if environment.get(f"{item}_FILE") == f"{additions.SECRETS}/{item}"]
     if volume not in volumes_of(definition) or not variables or PASSWORDS.keys() & environment.keys():
@@ -185,7 +186,8 @@ def _take_password_files(definition: App, name: str) -> bool:
     return True
 
 
-def _take_health_check(definition: App, port: int) -> bool:
+def _remove_health_check(definition: App, port: int) -> bool:
+    """Remove the runbook's own health check from `definition`. Return whether it had that check."""
     ours = {"id": MYSQL, "healthChecks": [additions.health_check(definition, port)]}
     for check in definition.get("healthChecks", ()):
         if not differences(ours, {"id": MYSQL, "healthChecks": [check]}):
@@ -194,14 +196,14 @@ def _take_health_check(definition: App, port: int) -> bool:
     return False
 
 
-def _template_log_days(definition: App) -> int | None:
+def _find_binary_log_days(definition: App) -> int | None:
     """Return `mysql.binary_log_days` if the command is that of the template with this parameter."""
     commands = {TEMPLATE["cmd"] + additions.binary_log_options(days): days for days in range(1, 100)}
     return commands.get(definition.get("cmd"))
 
 
 def _is_template(definition: App) -> bool:
-    """Return whether a definition adds nothing to the runbook's own."""
+    """Return whether a definition adds nothing to the runbook's template of the app."""
     if sorted(name for _, name in placeholders(definition)) != sorted(name for _, name in placeholders(TEMPLATE)):
         return False
     passwords: dict[Location, str] = {("env", variable): "" for variable in PASSWORDS}
@@ -214,30 +216,30 @@ def _is_template(definition: App) -> bool:
 
 
 def risks(app: App, slaves: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield what endangers the data of MySQL as it runs, and what the parameters can only guess."""
+    """Yield a finding for each risk to MySQL's data, and for each value that the parameters can only guess."""
     environment = app.get("env") or {}
     hosts = ", ".join(hosts_of(app)) or "an unknown host: no task runs"
     place = f"{', '.join(host_data(app)) or 'its container'} on {hosts}"
     if "MYSQL_DB" in environment and "MYSQL_DATABASE" not in environment:
         hint = "if an app needs that database, run CREATE DATABASE and GRANT as root"
-        yield _warning("MYSQL_DB instead of MYSQL_DATABASE", "the image ignores MYSQL_DB", hint)
-    if "PORT" in _port_setting(app) and not app.get("requirePorts"):
+        yield _build_warning("MYSQL_DB instead of MYSQL_DATABASE", "the image ignores MYSQL_DB", hint)
+    if "PORT" in _find_port_setting(app) and not app.get("requirePorts"):
         hint = "correct mysql.container_port after each restart, or give the server a fixed port"
-        yield _warning("MySQL's port changes with its task", f"it is now {_port(app)}", hint)
+        yield _build_warning("MySQL's port changes with its task", f"it is now {_find_server_port(app)}", hint)
     volume = data_volume(app)
     if volume is None:
         hint = "make a backup now; the runbook refuses to restart it"
-        yield _warning("MySQL without a volume", f"{DATA} is lost with its container", hint)
+        yield _build_warning("MySQL without a volume", f"{DATA} is lost with its container", hint)
     elif volume.is_per_host and not tied_to(app):
         hint = f"{TIE}; until then, Marathon may restart it on other data"
-        yield _warning("MySQL is not tied to the host of its data", place, hint)
+        yield _build_warning("MySQL is not tied to the host of its data", place, hint)
     if volume and not volume.is_per_task and overlaps(app):
-        yield _warning("a change of MySQL's app starts a second server on its data", place, ONE_AT_A_TIME)
-    if _host(app, slaves) is None:
+        yield _build_warning("a change of MySQL's app starts a second server on its data", place, ONE_AT_A_TIME)
+    if _find_data_host(app, slaves) is None:
         hint = "set mysql.host to the host with the current data before you run chapter 6"
         severity = Severity.PROBLEM if app["instances"] else Severity.WARNING
         yield Finding("", "6.2: the host of MySQL's data is not known", place, hint, severity)
 
 
-def _warning(cause: str, evidence: str, hint: str) -> Finding:
+def _build_warning(cause: str, evidence: str, hint: str) -> Finding:
     return Finding("", f"6.2: {cause}", evidence, hint, Severity.WARNING)

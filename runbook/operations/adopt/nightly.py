@@ -1,4 +1,4 @@
-"""What `adopt` adds on request, so that timers can use its file: backups, a notification, and secrets in files."""
+"""Add what timers need to an adopted site, on request: backups, a notification, and secrets in files."""
 
 from __future__ import annotations
 
@@ -63,10 +63,10 @@ class NightlyOptions:
                 message = f"{self.store} would contain the key of its backups"
                 raise ParameterError.of(COMMAND_LINE, "--backups", message, "name a directory of its own")
             Store.require_usable(self.store)
-            _existing_key(key_file)
+            _read_existing_key(key_file)
 
     def add_to(self, draft: Draft, site: Site, unasked: Collection[str]) -> PrivateFiles:
-        """Change the draft of `site`, and return the files to which it then refers. Those that exist are used.
+        """Add the options to the draft of `site`. Return the private files to create; existing ones are reused.
 
         `unasked`: parameters whose secrets would come too late, because reading the cluster needed them.
         Raises RunbookError if an existing file is unusable, or has another secret.
@@ -75,7 +75,7 @@ class NightlyOptions:
         if self.notify:
             draft.data["notify"] = self.notify
         if self.store:
-            key = _existing_key(directory / KEY)
+            key = _read_existing_key(directory / KEY)
             if key is None:
                 key = pyrage.x25519.Identity.generate()
                 files.contents[directory / KEY] = f"# public key: {key.to_public()}\n{key}\n"
@@ -90,8 +90,13 @@ class NightlyOptions:
         return files
 
     def _copy_secrets(self, draft: Draft, site: Site, unasked: Collection[str], files: PrivateFiles) -> None:
+        """Point the draft's secret references to private files, and add the contents of new files to `files`.
+
+        The value comes from the cluster, this machine, the existing file or `ask`. Writes nothing. Raises RunbookError
+        if an existing file has another value.
+        """
         directory = private.directory_of(site.file)
-        for place, reference, parent, key in _references(draft.data, site):
+        for place, reference, parent, key in _find_non_file_references(draft.data, site):
             name = site.problem(place, "", "").field
             if name in unasked:
                 continue
@@ -100,10 +105,10 @@ class NightlyOptions:
             if os.path.lexists(path):
                 stored = SecretReference(f"file:{path}").resolve().reveal()
             try:
-                shown = draft.secrets.get(reference) or _on_host(site, place)
+                shown = draft.secrets.get(reference) or _read_mysql_password_file(site, place)
                 if shown and stored and place in _MYSQL_LOGINS:
                     shown = stored  # `ALTER USER` leaves the cluster's copy behind, and this one may be corrected
-                value = shown or _provided(reference) or stored
+                value = shown or _read_local_secret(reference) or stored
                 if not value and self.ask:
                     value = self.ask(name)
                 if not value:
@@ -122,7 +127,7 @@ class NightlyOptions:
             files.fields.append(name)
 
 
-def _existing_key(path: Path) -> Any:
+def _read_existing_key(path: Path) -> Any:
     """Return the key of an earlier adoption, which its backups need; None if there is none. Raises RunbookError."""
     if not os.path.lexists(path):
         return None
@@ -134,8 +139,8 @@ def _existing_key(path: Path) -> Any:
         raise RunbookError(f"{path}: not a readable file with one key of age", hint) from None
 
 
-def _references(data: Section, site: Site) -> Iterator[tuple[Place, SecretReference, Any, str | int]]:
-    """Yield each reference in the data that names no file, after its place, and before its container and key."""
+def _find_non_file_references(data: Section, site: Site) -> Iterator[tuple[Place, SecretReference, Any, str | int]]:
+    """Yield (place, reference, parent, key) for each secret reference that names no file. `parent[key]` holds it."""
     for place, reference in located_references(site.model_dump()):
         if reference.kind == "file":
             continue
@@ -152,7 +157,7 @@ def _references(data: Section, site: Site) -> Iterator[tuple[Place, SecretRefere
             yield place, reference, parent, place[-1]
 
 
-def _on_host(site: Site, place: Place) -> str:
+def _read_mysql_password_file(site: Site, place: Place) -> str:
     """Return a password of MySQL from the file that chapter 6 has written, or an empty text. Raises RunbookError."""
     if place not in _MYSQL_LOGINS or not site.improvements.mysql_password_files:
         return ""
@@ -161,7 +166,7 @@ def _on_host(site: Site, place: Place) -> str:
     return (text or "").rstrip("\n")
 
 
-def _provided(reference: SecretReference) -> str:
+def _read_local_secret(reference: SecretReference) -> str:
     """Return the secret that this machine has; empty if its variable is not set. Raises SecretError."""
     if reference.kind == "env":
         return os.environ.get(reference.target, "")

@@ -1,4 +1,4 @@
-"""The parameters of a cluster, from what its hosts reported.
+"""Derive the parameters of a cluster from the surveys of its hosts.
 
 A parameter for all hosts gets the most common value; other values become overrides. Source of Marathon's defaults:
 'Command Line Flags' of Marathon 1.1.
@@ -53,45 +53,45 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
             draft.mark_read_only(host.name, host.obstacle)
     draft.data["zookeeper"] = zookeeper(draft)
     draft.data["mesos"] = mesos(draft)
-    draft.data["syslog"] = _syslog(draft)
-    draft.data["marathon"] = _marathon(draft)
+    draft.data["syslog"] = _build_syslog_section(draft)
+    draft.data["marathon"] = _adopt_marathon_section(draft)
     for section, values in recognised(discovery.surveys, access.ca).items():
         draft.data[section] |= {name: value if isinstance(value, int) else str(value) for name, value in values.items()}
-    draft.data["docker"] = _docker(draft)
+    draft.data["docker"] = _adopt_docker_section(draft)
     for role in DECLARED_IN:
         declare(draft, role)
-    images = _containers(draft)
-    adopted = apps.adopted(running, _slaves(discovery, draft, running))
+    images = _add_registry_sections(draft)
+    adopted = apps.adopted(running, _map_slave_names(discovery, draft, running))
     draft.data |= {"mysql": adopted.mysql, "apps": adopted.apps}
     draft.findings += adopted.findings
     draft.secrets |= adopted.secrets
-    draft.data["images"] = _images(draft, images | adopted.images)
-    _docker_for_slaves(draft)
-    _ports(draft)
+    draft.data["images"] = _adopt_images_section(draft, images | adopted.images)
+    _add_docker_role_to_slaves(draft)
+    _adjust_port_ranges(draft)
     draft.data = without_defaults(draft.data) | {"improvements": improvements(draft)}
     if access.config is not None and draft.hosts:  # the configuration would replace a default that is left out
         draft.data["ssh"] = access.parameters
         for entry, host in zip(draft.data["hosts"], draft.hosts, strict=True):
             entry |= access.of_host(host.survey.login if host.survey else host.address)
     if any("marathon" in host.roles for host in draft.hosts):
-        draft.data["apps"] = adopted.apps  # also if empty: the default would add the document's demonstrations
+        draft.data["apps"] = adopted.apps  # also if empty: the default would add the 2016 guide's demonstrations
     if adopted.images:
-        draft.data["mysql"] = _mysql(adopted.mysql, draft.data.get("mysql", {}))
+        draft.data["mysql"] = _select_mysql_parameters(adopted.mysql, draft.data.get("mysql", {}))
     draft.data.setdefault("improvements", {}).update(adopted.improvements)
     draft.data["revert_removed_settings"] = True
     keep_scratch_directories(draft)
-    _note_secrets(draft)
+    _comment_secret_references(draft)
     return draft
 
 
-def _mysql(section: Section, without_defaults: Section) -> Section:
-    """Return the section with its passwords, and with all that its definition uses, even if they are the defaults."""
+def _select_mysql_parameters(section: Section, without_defaults: Section) -> Section:
+    """Return the keys of `section` that are in `without_defaults`, are passwords, or are used by its definition."""
     kept = {"password", "root_password", *without_defaults}
     kept |= {name for _, name in placeholders(section.get("definition"))}
     return {name: value for name, value in section.items() if name in kept}
 
 
-def _slaves(discovery: Discovery, draft: Draft, running: Sequence[App]) -> dict[str, str]:
+def _map_slave_names(discovery: Discovery, draft: Draft, running: Sequence[App]) -> dict[str, str]:
     """Return the names of the slaves by their addresses, and by the spellings that the apps use."""
     slaves = {host.address: host.name for host in draft.hosts if "mesos_slave" in host.roles}
     for spelling in {spelling for app in running for spelling in hosts_of(app)}:
@@ -100,7 +100,7 @@ def _slaves(discovery: Discovery, draft: Draft, running: Sequence[App]) -> dict[
     return slaves
 
 
-def _note_secrets(draft: Draft) -> None:
+def _comment_secret_references(draft: Draft) -> None:
     """Add a comment to each reference to a secret: how to set its variable."""
     references: dict[Location, str | None] = {
         (section, name): draft.data.get(section, {}).get(name)
@@ -114,7 +114,8 @@ def _note_secrets(draft: Draft) -> None:
             draft.notes[place] = f"set it before a rollout: read -rs {variable}; export {variable}"
 
 
-def _syslog(draft: Draft) -> Section:
+def _build_syslog_section(draft: Draft) -> Section:
+    """Return the section `syslog`, from the most common rsyslog file for Mesos; {} if no host has one."""
     rules = {host: next(iter(survey.rules.items())) for host, survey in draft.having().items() if survey.rules}
     if not rules:
         return {}
@@ -126,7 +127,8 @@ def _syslog(draft: Draft) -> Section:
     return {"config": path, "log_dir": log_dir, "programs": list(dict.fromkeys(programs))}
 
 
-def _marathon(draft: Draft) -> Section:
+def _adopt_marathon_section(draft: Draft) -> Section:
+    """Return the section `marathon`. Add differing hosts' values, and a comment on its RPM file, to `draft`."""
     daemons = draft.daemons("marathon")
     version = draft.version("marathon.version", "marathon")
     ports = {host: number(daemon.port("http_port", PORT)) for host, daemon in daemons.items()}
@@ -136,7 +138,7 @@ def _marathon(draft: Draft) -> Section:
     keeps_user = version_numbers(version or "") >= (1, 5) and any(
         daemon.flag("mesos_user") != "root" for daemon in daemons.values()
     )
-    draft.notes[()] = _rpm_note(draft.having("marathon"), version)
+    draft.notes[()] = _build_rpm_comment(draft.having("marathon"), version)
     return {
         "version": version,
         "http_port": draft.common("marathon.http_port", ports),
@@ -147,8 +149,8 @@ def _marathon(draft: Draft) -> Section:
     }
 
 
-def _rpm_note(hosts: Mapping[str, HostSurvey], version: str | None) -> str:
-    """Return a comment about a copy of Marathon's RPM file on a host. As an entry, each rollout would demand it."""
+def _build_rpm_comment(hosts: Mapping[str, HostSurvey], version: str | None) -> str:
+    """Return a comment on where a host has Marathon's RPM file, or "". An entry would make each rollout need it."""
     for host, survey in hosts.items():
         for sha256, package, other, path in survey.rpms:
             if (package, other) == ("marathon", version):
@@ -159,8 +161,8 @@ def _rpm_note(hosts: Mapping[str, HostSurvey], version: str | None) -> str:
     return ""
 
 
-def _docker(draft: Draft) -> Section:
-    """Return the section `docker`, with the installed version: a later one would restart Docker."""
+def _adopt_docker_section(draft: Draft) -> Section:
+    """Return the section `docker`, pinned to the installed version to avoid a restart. Add overrides to `draft`."""
     hosts = [host for host in draft.hosts if "docker" in host.roles]
     packages = {host.name: host.survey.docker[0] for host in hosts if host.survey and host.survey.docker}
     installable = [host.name for host in hosts if host.name in packages and host.allows("docker", SupportLevel.INSTALL)]
@@ -176,11 +178,11 @@ def _docker(draft: Draft) -> Section:
     }
 
 
-def _docker_for_slaves(draft: Draft) -> None:
-    """Give the role docker to slaves that are configured for Docker tasks, as the parameters require."""
+def _add_docker_role_to_slaves(draft: Draft) -> None:
+    """In `draft`, add the role docker to each slave with that containerizer, and a finding if Docker does not run."""
     for entry, host in zip(draft.data["hosts"], draft.hosts, strict=False):
         needs_docker = "mesos_slave" in entry["roles"] and runs_docker(
-            _value_on(draft, entry, "mesos.slave.containerizers")
+            _get_host_value(draft, entry, "mesos.slave.containerizers")
         )
         if needs_docker and "docker" not in entry["roles"]:
             entry["roles"].append("docker")
@@ -190,8 +192,8 @@ def _docker_for_slaves(draft: Draft) -> None:
             draft.findings.append(Finding(entry["name"], "5.1: Docker does not run", evidence, "run chapter 5"))
 
 
-def _containers(draft: Draft) -> dict[str, str]:
-    """Add the registry and its web UI. Return the tags of their images."""
+def _add_registry_sections(draft: Draft) -> dict[str, str]:
+    """Add the sections `registry` and `registry_web`, and findings, to `draft`. Return their image tags by role."""
     images: dict[str, str] = {}
     for host, survey in draft.having("registry").items():
         draft.findings += containers.findings(host, survey.containers)
@@ -205,7 +207,8 @@ def _containers(draft: Draft) -> dict[str, str]:
     return images
 
 
-def _images(draft: Draft, images: Mapping[str, str]) -> Section:
+def _adopt_images_section(draft: Draft, images: Mapping[str, str]) -> Section:
+    """Return the section `images` for these tags. Add comments, and warnings of unversioned tags, to `draft`."""
     declared = {}
     for key, tag in images.items():
         if why_unversioned(tag):
@@ -217,18 +220,18 @@ def _images(draft: Draft, images: Mapping[str, str]) -> Section:
     return declared
 
 
-def _ports(draft: Draft) -> None:
-    """Remove the services' ports from the slaves' port ranges, and extend `open_ports` to all ports in use."""
+def _adjust_port_ranges(draft: Draft) -> None:
+    """In `draft`, take the services' ports out of the slaves' ranges, and extend `open_ports` to all ports in use."""
     defaults = SiteParameters.model_construct()
     public = PortRanges.of(())
     clashes: dict[tuple[str, str], list[str]] = {}
     for entry in draft.data["hosts"]:
         roles = [ROLES[role] for role in entry["roles"]]
-        public |= PortRanges.of(_value_on(draft, entry, role.public_port) for role in roles if role.public_port)
+        public |= PortRanges.of(_get_host_value(draft, entry, role.public_port) for role in roles if role.public_port)
         if "mesos_slave" not in entry["roles"]:
             continue
-        ranges = PortRanges.of_mesos(str(_value_on(draft, entry, "mesos.slave.ports")))
-        used = (_value_on(draft, entry, field) for role in roles for field in role.ports)
+        ranges = PortRanges.of_mesos(str(_get_host_value(draft, entry, "mesos.slave.ports")))
+        used = (_get_host_value(draft, entry, field) for role in roles for field in role.ports)
         if taken := sorted(port for port in used if port and port in ranges):
             ranges -= PortRanges.of(taken)
             clashes.setdefault((", ".join(map(str, taken)), str(ranges)), []).append(entry["name"])
@@ -240,13 +243,13 @@ def _ports(draft: Draft) -> None:
         hint = f"write ports:{rest} in mesos_slave.resources of as_found, and apply; that ends the slaves' tasks"
         cause = "3.3: slaves offer the ports of services"
         draft.findings.append(Finding(", ".join(names), cause, evidence, hint, Severity.WARNING))
-    _share_ports(draft)
+    _promote_common_ports(draft)
     if closed := public - defaults.open_ports:
         draft.data["open_ports"] = str(defaults.open_ports | closed)
         draft.notes[("open_ports",)] = "all ports in use: compare them with the firewall"
 
 
-def _share_ports(draft: Draft) -> None:
+def _promote_common_ports(draft: Draft) -> None:
     """If each slave overrides `mesos.slave.ports`, make the most common value that of the site."""
     name = "mesos.slave.ports"
     slaves = [entry for entry in draft.data["hosts"] if "mesos_slave" in entry["roles"]]
@@ -258,13 +261,13 @@ def _share_ports(draft: Draft) -> None:
                 del entry["overrides"]
 
 
-def _value_on(draft: Draft, entry: Section, field: str) -> Any:
+def _get_host_value(draft: Draft, entry: Section, field: str) -> Any:
     """Return a value as the host of an entry has it: its override, or that of the site, or the default."""
-    own = entry.get("overrides", {}).get(field, _value(draft.data, field))
+    own = entry.get("overrides", {}).get(field, _get_dotted_value(draft.data, field))
     return own or SiteParameters.model_construct().value(field)
 
 
-def _value(data: Section, field: str) -> Any:
+def _get_dotted_value(data: Section, field: str) -> Any:
     """Return a value by its dotted name; None if it is missing."""
     value: Any = data
     for part in field.split("."):

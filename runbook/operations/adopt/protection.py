@@ -1,4 +1,4 @@
-"""How the services of a cluster are protected, according to the flags and variables of their daemons.
+"""Detect the credentials and TLS settings of a cluster's services from the flags and variables of their daemons.
 
 The secrets are not taken from the hosts. The parameters refer to variables, which the operator sets.
 
@@ -30,16 +30,17 @@ def recognised(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, dict
 
     `ca`: the CA of the certificates, for services that speak HTTPS.
     """
-    return {"mesos": _of_mesos(surveys, ca), "marathon": _of_marathon(surveys, ca)}
+    return {"mesos": _detect_mesos_protection(surveys, ca), "marathon": _detect_marathon_protection(surveys, ca)}
 
 
-def _of_mesos(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
+def _detect_mesos_protection(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
+    """Return the parameters of `mesos` for the ZooKeeper digest, credentials and HTTPS that its daemons use."""
     daemons = [survey.daemon(name) for survey in surveys for name in (mesos.MASTER, mesos.SLAVE)]
     section: dict[str, Any] = {}
     if _has_digest(survey.url for survey in with_url(surveys)):
-        section["zk_digest"] = _reference("MESOS_ZK_DIGEST")
-    if any(_setting(daemon, name) in ("", "true") for daemon in daemons for name in mesos.PROTECTING):
-        section["credentials"] = _reference("MESOS_CREDENTIALS")
+        section["zk_digest"] = _build_env_reference("MESOS_ZK_DIGEST")
+    if any(_get_setting(daemon, name) in ("", "true") for daemon in daemons for name in mesos.PROTECTING):
+        section["credentials"] = _build_env_reference("MESOS_CREDENTIALS")
     if any(daemon.variable(name) in ("1", "true") for daemon in daemons for name in _SSL):
         section["https"] = True
         if ca:
@@ -47,16 +48,17 @@ def _of_mesos(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
     return section
 
 
-def _of_marathon(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
+def _detect_marathon_protection(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
+    """Return the parameters of `marathon` for the ZooKeeper digest, credentials and HTTPS that it uses."""
     instances = [survey.daemon(marathon.PROGRAM) for survey in surveys]
     section: dict[str, Any] = {}
-    if _has_digest(_setting(daemon, "zk") for daemon in instances):
-        section["zk_digest"] = _reference("MARATHON_ZK_DIGEST")
-    if _has(instances, marathon.CREDENTIALS):
-        section["credentials"] = _reference("MARATHON_CREDENTIALS")
-    if with_https := [daemon for daemon in instances if _has([daemon], _KEYSTORE)]:
+    if _has_digest(_get_setting(daemon, "zk") for daemon in instances):
+        section["zk_digest"] = _build_env_reference("MARATHON_ZK_DIGEST")
+    if _has_any_setting(instances, marathon.CREDENTIALS):
+        section["credentials"] = _build_env_reference("MARATHON_CREDENTIALS")
+    if with_https := [daemon for daemon in instances if _has_any_setting([daemon], _KEYSTORE)]:
         section["https_port"] = number(with_https[0].flag("https_port")) or _HTTPS_PORT
-        if _has(instances, ["disable_http"]):
+        if _has_any_setting(instances, ["disable_http"]):
             section["disable_http"] = True
         if ca:
             section["ca"] = ca
@@ -64,7 +66,7 @@ def _of_marathon(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, An
 
 
 def missing_secrets(surveys: Sequence[HostSurvey]) -> dict[str, str]:
-    """Return why each secret of the protection cannot be used on this machine, by its parameter."""
+    """Return, by parameter, why this machine cannot resolve a credential that the services require."""
     missing = {}
     for section, values in recognised(surveys, None).items():
         for name, value in values.items():
@@ -85,20 +87,20 @@ def protected(site: Site, surveys: Sequence[HostSurvey], ca: Path | None) -> Sit
     return site.model_copy(update=sections)
 
 
-def _setting(daemon: DaemonSurvey, name: str) -> str | None:
+def _get_setting(daemon: DaemonSurvey, name: str) -> str | None:
     """Return the value of a flag, wherever it is set, or of a variable; None if it is not set."""
     prefixed = f"{daemon.flags.source.prefix}{name.upper()}" if daemon.flags else name
     values = daemon.flag(name), daemon.variable(name), daemon.variable(prefixed)
     return next((value for value in values if value is not None), None)
 
 
-def _has(daemons: Iterable[DaemonSurvey], names: Sequence[str]) -> bool:
-    return any(_setting(daemon, name) is not None for daemon in daemons for name in names)
+def _has_any_setting(daemons: Iterable[DaemonSurvey], names: Sequence[str]) -> bool:
+    return any(_get_setting(daemon, name) is not None for daemon in daemons for name in names)
 
 
 def _has_digest(urls: Iterable[str | None]) -> bool:
     return any(url and without_digest(url) != url for url in urls)
 
 
-def _reference(name: str) -> SecretReference:
+def _build_env_reference(name: str) -> SecretReference:
     return SecretReference(f"env:RUNBOOK_{name}")

@@ -1,4 +1,4 @@
-"""Where the hosts that `adopt` read differ from what the cluster itself lists."""
+"""Find where the hosts that `adopt` read differ from the cluster's own lists."""
 
 from __future__ import annotations
 
@@ -28,17 +28,18 @@ def mismatches(discovery: Discovery, hosts: Sequence[ClusterHost]) -> Iterator[F
             hint = "add the role by hand if you can: a rollout treats the host as one that must not run this service"
             yield Finding(host.name, "a service is not in the parameters", f"{role}: {cause}", hint)
         if host.survey:
-            yield from _roles(discovery, host, host.survey)
-            yield from _address(host, host.survey)
-            yield from _quorum(host, host.survey, masters)
-            yield from _urls(discovery, host, host.survey)
+            yield from _compare_roles(discovery, host, host.survey)
+            yield from _compare_address(host, host.survey)
+            yield from _compare_quorum(host, host.survey, masters)
+            yield from _compare_zookeeper_urls(discovery, host, host.survey)
     for role, address in discovery.unplaced:
         evidence = f"{_LISTS[role]} include {address}, which does not identify a host"
         hint = "give that daemon the address of its host, or name the host on the command line of `adopt`"
         yield Finding("", "a host may be missing", evidence, hint)
 
 
-def _roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+def _compare_roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+    """Yield a finding for each daemon of a host that is listed but does not run, or runs but is not listed."""
     listed = discovery.listed_roles(survey)
     for role, title in _LISTS.items():
         report = host.reports.get(role)
@@ -53,7 +54,8 @@ def _roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Itera
             yield Finding(host.name, _DIFFERS, evidence, hint)
 
 
-def _address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+def _compare_address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+    """Yield a finding for each daemon that listens on another interface than that of the host's address."""
     own = survey.machine.interface(host.address)
     for unit, daemon in survey.daemons.items():
         if own and daemon.running and (ip := daemon.flag("ip")) in survey.machine.addresses and ip != own:
@@ -62,7 +64,7 @@ def _address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
             yield Finding(host.name, "a daemon uses another interface", evidence, hint)
 
 
-def _quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iterator[Finding]:
+def _compare_quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iterator[Finding]:
     quorum, majority = survey.daemon(MASTER).flag("quorum"), masters // 2 + 1
     if survey.runs("mesos_master") and quorum not in (None, str(majority)):
         evidence = f"its quorum is {quorum}, and the majority of the masters found is {majority} of {masters}"
@@ -70,7 +72,7 @@ def _quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iterator[Fin
         yield Finding(host.name, "the quorum does not fit the masters", evidence, hint)
 
 
-def _urls(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+def _compare_zookeeper_urls(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
     for name in survey.clients_of:
         if not any(map(discovery.is_member, survey.meanings(name))):
             evidence = f"its URL of ZooKeeper has {name}, which is not among {_LISTS['zookeeper']}"

@@ -1,4 +1,4 @@
-"""What a daemon reports about itself over the network, however it was started.
+"""Ask a daemon for its version and flags over the network, which works however it was started.
 
 Sources: 'HTTP Endpoints' of Mesos; `/v2/info` in Marathon's REST API; 'The Four Letter Words' of ZooKeeper.
 """
@@ -22,7 +22,7 @@ USUAL_PORTS: Mapping[Role, tuple[int, ...]] = {
     "mesos_slave": (5051,),
     "marathon": (8080,),
 }
-"""The default ports of the programs, and that of the document's masters."""
+"""The default ports of the programs, and that of the 2016 guide's masters."""
 
 
 @dataclass(frozen=True)
@@ -42,15 +42,16 @@ class DaemonAnswer:
         problems = []
         for address in dict.fromkeys(addresses):
             try:
-                return _ask(site, role, address, port)
+                return _ask_daemon(site, role, address, port)
             except ServiceError as error:
                 problems.append(error.message)
         return cls(problem=problems[0])
 
 
-def _ask(site: Site, role: Role, address: str, port: int) -> DaemonAnswer:
+def _ask_daemon(site: Site, role: Role, address: str, port: int) -> DaemonAnswer:
+    """Return the version and the flags that a role's daemon reports at an address. Raises ServiceError."""
     if role == "zookeeper":
-        return _of_member(address, port)
+        return _ask_zookeeper_member(address, port)
     if role == "marathon":
         with marathon_at(site, [f"{address}:{site.marathon.https_port or port}"]) as marathon:
             info = marathon.info()
@@ -70,7 +71,7 @@ def _ask(site: Site, role: Role, address: str, port: int) -> DaemonAnswer:
     return DaemonAnswer(state.get("version", ""), state["flags"])
 
 
-def _of_member(address: str, port: int) -> DaemonAnswer:
+def _ask_zookeeper_member(address: str, port: int) -> DaemonAnswer:
     version = parse_srvr(four_letter_word(address, port, "srvr")).version
     lines = []
     with suppress(ServiceError):  # from 3.5 on, only `srvr` is allowed by default

@@ -1,4 +1,4 @@
-"""What `adopt` reads on a host. Nothing is changed.
+"""Survey a host for `adopt`: read its packages, daemons and containers. Nothing is changed.
 
 Each daemon is read with the facts of the step that configures it, so the survey shows what `verify` compares. A part
 that cannot be read is noted with its cause, and costs no other part.
@@ -92,7 +92,7 @@ class DaemonSurvey:
                 if flags.launch.problem:
                     return cls(problem=flags.launch.problem)
                 daemon = cls(bool(flags.launch.process), flags, process=flags.launch.process)
-            elif process := _docker_process(host):
+            elif process := _find_docker_process(host):
                 daemon = cls(True, process=process)
             if step.unit_on(host).active in ("active", "activating", "reloading"):
                 daemon = replace(daemon, running=True)
@@ -111,19 +111,19 @@ class DaemonSurvey:
             return replace(daemon, problem=error.message)
 
     def reporting(self, report: DaemonAnswer) -> DaemonSurvey:
-        """Return the daemon with its own answer. One that answers runs, also if its process was not found."""
+        """Return a copy with the daemon's API answer. One that answers counts as running, even without a process."""
         return replace(self, report=report, running=self.running or not report.problem)
 
     @property
     def unfiled(self) -> list[ConfiguredFlag]:
-        """The further flags of a process that no unit started, so that no file of the host is known to set them."""
+        """The flags without a parameter of a process that no unit started; no file is known to set them."""
         if self.flags is None or self.process is None or self.process.unit:
             return []
         return [flag for flag in self.flags.running.values() if flag.is_flag and flag.name not in self.flags.source.own]
 
     @property
     def reported(self) -> Mapping[str, str]:
-        """The flags in its own answer; none if it gave none."""
+        """The flags in the daemon's API answer; empty if it gave none."""
         return self.report.flags if self.report else {}
 
     @property
@@ -140,7 +140,7 @@ class DaemonSurvey:
 
     @property
     def undetermined(self) -> list[str]:
-        """Why flags of a running daemon that have a parameter are neither on its host nor in its answer."""
+        """The error for each flag with a parameter whose value neither the host nor the running daemon shows."""
         causes = []
         if self.flags and self.running and not self.reported:
             for name in sorted(self.flags.source.own):
@@ -164,7 +164,7 @@ class DaemonSurvey:
         return variable.value if variable else None
 
 
-def _docker_process(host: HostFacts) -> DaemonProcess | None:
+def _find_docker_process(host: HostFacts) -> DaemonProcess | None:
     search = ProcessSearch(host, docker.UNIT, DAEMON_NAMES, DAEMON_WORD)
     process = search.process()
     return DaemonProcess(process.pid, process.user, (), {}, search.owner(process)) if process else None
@@ -218,7 +218,7 @@ class HostSurvey:
 
         hostname = part("name and addresses", lambda host: host.need(Uname()).hostname, login.replace(".", "-"))
         only_login = MachineReport(normal(hostname), login, (login,) if is_numeric(login) else (), (), {})
-        packages = part("packages", _packages, dict[str, str]())
+        packages = part("packages", _read_package_versions, dict[str, str]())
         slave_unit = host[Unit(SLAVE)]  # if it is unknown, that is the problem of the daemon
         is_apache = isinstance(slave_unit, Found) and "wrapper agent" in slave_unit.value.properties.get(
             "ExecStart", ""
@@ -243,24 +243,29 @@ class HostSurvey:
             docker=part("packages", installed_docker, None),
             packaging=packaging,
             zk=part("/etc/mesos/zk", lambda host: text_of(host, "/etc/mesos/zk") or "", "").partition("\n")[0],
-            rpms=part("RPM files", lambda host: tuple(_rpm_files(host)), ()) if has_rpm else (),
-            rules=part("rules of rsyslog", _rules, {}),
+            rpms=part("RPM files", lambda host: tuple(_find_rpm_files(host)), ()) if has_rpm else (),
+            rules=part("rules of rsyslog", _read_rsyslog_rules, {}),
             platform=platform,
-            ports=_ports(host),
+            ports=_read_listening_ports(host),
             unread=unread,
             cgroup_v2=part("system", has_cgroup_v2, False),
         )
         resolved = part("name and addresses", partial(MachineReport.read, names=survey.names), survey.machine)
         is_known = not (survey.containers.problem or survey.problems)
-        down = part("stopped containers", partial(survey._down, site), dict[Role, str]()) if is_known else {}
+        down = (
+            part("stopped containers", partial(survey._find_down_containers, site), dict[Role, str]())
+            if is_known
+            else {}
+        )
         return replace(survey, machine=resolved, down=down)
 
-    def _down(self, site: Site, host: HostFacts) -> dict[Role, str]:
+    def _find_down_containers(self, site: Site, host: HostFacts) -> dict[Role, str]:
+        """Return, by role, the name of each container whose daemon does not run."""
         roles = [role for role in PROGRAMS if not (self.runs(role) or (role == "zookeeper" and self.member.homes))]
         return {role: container.name for role, container in daemon_containers(site, host, roles).items()}
 
     def probed(self, site: Site) -> HostSurvey:
-        """Return the survey with the daemons that answer at their usual ports, although no process was found."""
+        """Probe the usual ports of the daemons without a process. Return a copy that includes those that answer."""
         daemons, member = dict(self.daemons), self.member
         for role, ports in USUAL_PORTS.items():
             for port in ports:
@@ -290,7 +295,7 @@ class HostSurvey:
         return self.machine.is_meant_by(address) or self.login in (self.machine.resolve(address) or (address,))
 
     def meanings(self, address: str) -> tuple[str, ...]:
-        """Return what an address or name that was read on this host stands for, in a form that holds elsewhere."""
+        """Resolve an address or name as this host does. Return addresses that are also valid on other hosts."""
         if self.has(address):
             return (self.machine.interface(address) or self.login,)
         return self.machine.resolve(address) or (normal(address),)
@@ -311,7 +316,7 @@ class HostSurvey:
         return number(port) or usual
 
     def reached_at(self, role: Role, port: int) -> int:
-        """Return the port of the host for one that the daemon of a role announces."""
+        """Return the host's port that leads to the `port` which a role's daemon announces, perhaps in a container."""
         process = self.member.process if role == "zookeeper" else self.daemon(UNITS[role]).process
         return process.host_port(port) if process else port
 
@@ -340,7 +345,7 @@ class HostSurvey:
 
     @property
     def advertised(self) -> list[str]:
-        """What the running daemons call this host. The slave is first: it cannot change its name and keep its tasks."""
+        """The running daemons' `hostname` and `ip` flags. The slave's come first: renaming it ends its tasks."""
         daemons = (self.daemon(unit) for unit in (SLAVE, MASTER, marathon.PROGRAM))
         flags = (daemon.flag(name) for daemon in daemons if daemon.running for name in ("hostname", "ip"))
         return [normal(flag) for flag in flags if flag]
@@ -355,7 +360,7 @@ class HostSurvey:
 
     @cached_property
     def url(self) -> str:
-        """Where the daemons look for the leading master. Their next start and /etc/mesos/zk count only if none runs."""
+        """The ZooKeeper URL of the running daemons. If none runs, that of their next start, or of /etc/mesos/zk."""
         if any(self.daemon(unit).running for unit in _LEADER_FLAGS):
             return next(filter(zookeeper_url, self.leader_flags), "")
         upcoming = (self.daemon(unit).flag(name) or "" for unit, name in _LEADER_FLAGS.items())
@@ -378,28 +383,29 @@ def host_port(process: DaemonProcess | None, port: str) -> str:
 
 
 def with_url(surveys: Iterable[HostSurvey]) -> list[HostSurvey]:
-    """Return the hosts whose URL of ZooKeeper counts. A URL that no daemon uses may be stale, so it comes last."""
+    """Return the hosts whose running daemons use a ZooKeeper URL; without any, all with a URL, which may be stale."""
     hosts = [host for host in surveys if host.ensemble]
     return [host for host in hosts if host.leader_flags] or hosts
 
 
-def _packages(host: HostFacts) -> dict[str, str]:
+def _read_package_versions(host: HostFacts) -> dict[str, str]:
     packages = (from_packages(host, InstalledPackage(name)) for name in PACKAGES)
     return {package.name: package.version for package in packages if package}
 
 
-def _rules(host: HostFacts) -> dict[str, str]:
+def _read_rsyslog_rules(host: HostFacts) -> dict[str, str]:
     return {file.path: file.text for file in rsyslog_rules(host, "mesos")}
 
 
-def _ports(host: HostFacts) -> frozenset[int] | None:
+def _read_listening_ports(host: HostFacts) -> frozenset[int] | None:
     sockets = host[ListeningSockets()]
     if not isinstance(sockets, Found):
         return None
     return frozenset(socket.port for socket in sockets.value if socket.protocol == "tcp")
 
 
-def _rpm_files(host: HostFacts) -> Iterator[tuple[str, str, str, str]]:
+def _find_rpm_files(host: HostFacts) -> Iterator[tuple[str, str, str, str]]:
+    """Yield SHA-256, package, version and path of each valid RPM file among the artifacts, or of Marathon."""
     patterns = (f"{state_path('artifacts')}/*/*.rpm", "/tmp/marathon*.rpm", "/root/marathon*.rpm")
     paths = [file.path for pattern in patterns for file in matching_files(host, pattern) if file.kind == "file"]
     host.load([*map(FileDigest, paths), *map(RpmFile, paths)])
@@ -420,7 +426,8 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
     logins = {host.name: host.address for host in hosts}
     surveys = hosts.examine(lambda host: HostSurvey.read(hosts.site, logins[host.name], host))
     return {
-        logins[name]: _reason(result) if isinstance(result, Unknown) else result for name, result in surveys.items()
+        logins[name]: _describe_failure(result) if isinstance(result, Unknown) else result
+        for name, result in surveys.items()
     }
 
 
@@ -428,7 +435,7 @@ class RefusedLogin(str):
     """The reason why a host has no survey, if the host has refused the login."""
 
 
-def _reason(result: Unknown) -> str:
+def _describe_failure(result: Unknown) -> str:
     return RefusedLogin(result) if isinstance(result.error, AuthenticationRefused) else str(result)
 
 

@@ -1,4 +1,4 @@
-"""The apps and pods of Marathon, from any instance that runs or that the cluster lists."""
+"""Fetch the apps and pods of Marathon from any instance that runs or that the cluster lists."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class MarathonWorkload:
 
     @classmethod
     def ask(cls, discovery: Discovery, access: Access) -> MarathonWorkload:
-        """Ask Marathon. Without an instance, there are no apps only if the cluster's lists prove that."""
+        """Fetch the apps and pods. Without an instance, set `problem` unless the lists prove that there is none."""
         instances = discovery.daemons("marathon").values()
         if not instances:
             is_unplaced = any(role == "marathon" for role, _ in discovery.unplaced)

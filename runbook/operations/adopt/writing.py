@@ -41,14 +41,16 @@ def text(data: Section, notes: Mapping[Location, str]) -> str:
     if preface := notes.get(()):
         parts.append("".join(f"# {line}".rstrip() + "\n" for line in preface.splitlines()))
     for name in (name for name in SiteParameters.model_fields if name in data):
-        section = CommentedMap({name: _commented(data[name], _model(SiteParameters, name), (name,), notes)})
+        section = CommentedMap(
+            {name: _convert_for_yaml(data[name], _get_section_model(SiteParameters, name), (name,), notes)}
+        )
         description = notes.get((name,)) or description_of(SiteParameters, name)
         if isinstance(data[name], dict | list):
             heading = "".join(f"# {line}\n" for line in textwrap.wrap(description, WIDTH - 2))
         else:
             heading = ""
             section.yaml_add_eol_comment(description, name, column=0)
-        parts.append(heading + _dumped(section))
+        parts.append(heading + _dump_yaml(section))
     return "\n".join(parts)
 
 
@@ -71,7 +73,7 @@ _NullRepresenter.add_representer(
 )
 
 
-def _dumped(section: CommentedMap) -> str:
+def _dump_yaml(section: CommentedMap) -> str:
     yaml, stream = YAML(), StringIO()
     yaml.Representer = _NullRepresenter
     yaml.width = 4096
@@ -80,31 +82,34 @@ def _dumped(section: CommentedMap) -> str:
     return stream.getvalue()
 
 
-def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes: Mapping[Location, str]) -> Any:
+def _convert_for_yaml(value: Any, model: type[BaseModel] | None, place: Location, notes: Mapping[Location, str]) -> Any:
     """Return a value as ruamel.yaml writes it, with a comment for each field of `model`, and lists on one line."""
     if isinstance(value, float) and value.is_integer():
         return int(value)
     if isinstance(value, str) and (lookalike(value) or as_switch(value) != value):
         return DoubleQuotedScalarString(value)  # without quotes, it reads as mistyped punctuation, or as a switch
     if isinstance(value, list | tuple):
-        items = CommentedSeq(_commented(item, None, (*place, index), notes) for index, item in enumerate(value))
+        items = CommentedSeq(_convert_for_yaml(item, None, (*place, index), notes) for index, item in enumerate(value))
         if not any(isinstance(item, Mapping) for item in value):
             items.fa.set_flow_style()
         return items
     if not isinstance(value, Mapping):
         return value
-    return _commented_mapping(value, model, place, notes)
+    return _convert_mapping_for_yaml(value, model, place, notes)
 
 
-def _commented_mapping(
+def _convert_mapping_for_yaml(
     value: Mapping[Any, Any], model: type[BaseModel] | None, place: Location, notes: Mapping[Location, str]
 ) -> CommentedMap:
+    """Return a mapping for ruamel.yaml, in which each key has its comment from `notes` or from `model`."""
     commented = CommentedMap()
     if place[:-1] == ("as_found",) and len(f"{place[-1]}{value}") < WIDTH:
         commented.fa.set_flow_style()
-    for key, inner in ((_commented(key, None, place, notes), inner) for key, inner in value.items()):
+    for key, inner in ((_convert_for_yaml(key, None, place, notes), inner) for key, inner in value.items()):
         known = model is not None and key in model.model_fields
-        commented[key] = _commented(inner, _model(model, key) if model and known else None, (*place, key), notes)
+        commented[key] = _convert_for_yaml(
+            inner, _get_section_model(model, key) if model and known else None, (*place, key), notes
+        )
         comment = notes.get((*place, key)) or (description_of(model, key) if model and known else "")
         if comment:
             _add_comment(commented, key, comment, depth=len(place))
@@ -121,7 +126,7 @@ def _add_comment(mapping: CommentedMap, key: Any, comment: str, depth: int) -> N
         mapping.yaml_set_comment_before_after_key(key, before=lines, indent=2 * depth)
 
 
-def _model(model: type[BaseModel], name: str) -> type[BaseModel] | None:
+def _get_section_model(model: type[BaseModel], name: str) -> type[BaseModel] | None:
     """Return the model of a field that is a section; None for other fields."""
     annotation = model.model_fields[name].annotation
     kinds = typing.get_args(annotation) or (annotation,)
@@ -132,13 +137,13 @@ def _model(model: type[BaseModel], name: str) -> type[BaseModel] | None:
 @cache  # `inspect` parses the whole schema for each class
 def description_of(model: type[BaseModel], name: str) -> str:
     """Return the description of a field: the comment in the schema, or the first sentence about its model."""
-    if comment := " ".join(filter(None, _comments(model, name))):
+    if comment := " ".join(filter(None, _read_field_comments(model, name))):
         return comment
-    section = _model(model, name)
+    section = _get_section_model(model, name)
     return re.split(r"(?<=\.)\s", inspect.getdoc(section) or "", maxsplit=1)[0] if section else ""
 
 
-def _comments(model: type[BaseModel], name: str) -> Iterator[str]:
+def _read_field_comments(model: type[BaseModel], name: str) -> Iterator[str]:
     """Yield the lines of the comment on a field, which stand above it or at its end."""
     above: list[str] = []
     for kind in model.__mro__:

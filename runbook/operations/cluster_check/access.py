@@ -1,4 +1,4 @@
-"""Which services have no authentication, and what that allows. All requests only read.
+"""Find the services that have no authentication, and state what that allows. All requests only read.
 
 An open service is a warning; it is a problem if the parameters describe it as protected.
 
@@ -36,18 +36,19 @@ _MASTER: Mapping[str, tuple[str, ...]] = {
 
 
 def findings(site: Site) -> list[Finding]:
-    """Return a finding for each instance that has no authentication, or of which that could not be determined."""
-    asks: Mapping[Role, Callable[[Site, HostParameters], Iterator[Finding]]] = {
-        "marathon": _marathon,
-        "mesos_master": _master,
-        "zookeeper": _zookeeper,
-        "registry": _registry,
+    """Return a finding for each instance without authentication, and for each that could not be asked."""
+    probes: Mapping[Role, Callable[[Site, HostParameters], Iterator[Finding]]] = {
+        "marathon": _probe_marathon,
+        "mesos_master": _probe_master,
+        "zookeeper": _probe_zookeeper,
+        "registry": _probe_registry,
     }
 
     def ask(instance: tuple[Role, HostParameters]) -> list[Finding]:
+        """Return the findings of one instance. A ServiceError becomes a finding of severity UNKNOWN."""
         role, host = instance
         try:
-            return list(asks[role](site, host))
+            return list(probes[role](site, host))
         except ServiceError as error:
             hint = error.hint or "run the check again"
             return [
@@ -62,26 +63,27 @@ def findings(site: Site) -> list[Finding]:
             ]
 
     instances = []
-    for role in asks:
+    for role in probes:
         members = site.having(role)
         if role == "zookeeper":  # they share their ACLs
             members = members[:1]
         instances += [(role, host) for host in members]
-    return [finding for found in run_concurrently(ask, instances) for finding in found]
+    return [finding for of_instance in run_concurrently(ask, instances) for finding in of_instance]
 
 
-def _severity(described_as_protected: object) -> Severity:
+def _choose_severity(described_as_protected: object) -> Severity:
     return Severity.PROBLEM if described_as_protected else Severity.WARNING
 
 
-def _answers_anyone(protection: Protection, url: str, path: str) -> bool:
+def _is_open_without_credentials(protection: Protection, url: str, path: str) -> bool:
     with replace(protection, credentials=None).endpoint(url, timeouts=TIMEOUTS) as endpoint:
         return endpoint.get(path, expect={200, 401, 403}).status == 200
 
 
-def _marathon(site: Site, host: HostParameters) -> Iterator[Finding]:
+def _probe_marathon(site: Site, host: HostParameters) -> Iterator[Finding]:
+    """Yield a finding if the Marathon on `host` answers a request without credentials."""
     url = instance_url(site, host)
-    if _answers_anyone(Protection.of_marathon(site), url, "/v2/deployments"):
+    if _is_open_without_credentials(Protection.of_marathon(site), url, "/v2/deployments"):
         evidence = f"whoever reaches {url} can read every app with its env, and run any command as root on the slaves"
         hint = f"start it with --http_credentials and set marathon.credentials, {_FIREWALL}"
         yield Finding(
@@ -89,12 +91,13 @@ def _marathon(site: Site, host: HostParameters) -> Iterator[Finding]:
             "Marathon has no authentication",
             evidence,
             hint,
-            _severity(site.marathon.credentials),
+            _choose_severity(site.marathon.credentials),
             id="authentication.marathon-open",
         )
 
 
-def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
+def _probe_master(site: Site, host: HostParameters) -> Iterator[Finding]:
+    """Yield a finding if the master's flags let anyone register frameworks or slaves, or tear a framework down."""
     with MesosMaster.of(site, host) as master:
         required = {name for name, value in master.flags().items() if value == "true"}
     if allowed := [action for action, flags in _MASTER.items() if required.isdisjoint(flags)]:
@@ -103,13 +106,14 @@ def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
             "give every slave and framework credentials before a master requires them (up to Mesos 1.3 a slave without "
             f"them ends its tasks), {_FIREWALL}"
         )
-        severity = _severity(site.mesos.credentials and required.isdisjoint(PROTECTING))
+        severity = _choose_severity(site.mesos.credentials and required.isdisjoint(PROTECTING))
         yield Finding(
             host.name, "the master has no authentication", evidence, hint, severity, id="authentication.master-open"
         )
 
 
-def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
+def _probe_zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
+    """Yield a finding for the znode of Mesos, and for that of Marathon, if its ACL lets anyone change it."""
     owners = {
         site.mesos.zk_path: ("make the slaves follow another master", site.mesos.zk_digest),
         site.marathon.zk_path: ("change or delete the state of Marathon", site.marathon.zk_digest),
@@ -127,17 +131,18 @@ def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
                     "ZooKeeper has no authentication",
                     evidence,
                     hint,
-                    _severity(digest),
+                    _choose_severity(digest),
                     id="authentication.zookeeper-open",
                 )
 
 
-def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
+def _probe_registry(site: Site, host: HostParameters) -> Iterator[Finding]:
+    """Yield a finding if the registry answers a request without credentials."""
     registry = site.registry
     tls = registry.tls if registry.security == "tls" else None
     protection = Protection(tls is not None, tls.ca if tls else None)
     url = protection.url(f"{host.address}:{registry.port}")
-    if _answers_anyone(protection, url, "/v2/"):
+    if _is_open_without_credentials(protection, url, "/v2/"):
         actions = "read, replace and delete" if registry.delete_enabled else "read and replace"
         evidence = f"whoever reaches {url} can {actions} the images that the slaves run"
         hint = f"set registry.security to tls, with user and password, {_FIREWALL}"
@@ -146,6 +151,6 @@ def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
             "the registry has no authentication",
             evidence,
             hint,
-            _severity(tls and registry.user),
+            _choose_severity(tls and registry.user),
             id="authentication.registry-open",
         )

@@ -1,4 +1,4 @@
-"""Whether the cluster could be rebuilt from its backups. Only their manifests are read, so no key is needed."""
+"""Check whether the cluster could be rebuilt from its backups. Only the manifests are read, so no key is needed."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ LOSS_REPORTED = REPORTED  # the released name
 
 
 def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Finding]:
-    """Yield the age of the last backup and proof of each part, and whether each host could be rebuilt."""
+    """Yield findings on the store, on the last backup and proof of each part, and on whether hosts could be rebuilt."""
     if not limits.backups:
         hint = "name their directory as `backups.store` in the parameters, or with -p backups=DIR"
         yield Finding(
@@ -64,7 +64,7 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
         cause = "a backup is dated in the future"
         finding = Finding("", cause, first(future, 3), hint, Severity.WARNING, id="backup.dated-in-future")
         yield replace(finding, items=tuple(future))
-    yield from _unfinished(store, hosts.site.name)
+    yield from _report_unfinished_restores(store, hosts.site.name)
     try:
         ledger = LossLedger.read(store, hosts.site.name, own, hosts.site.backups.volatile)
     except BackupError as error:
@@ -81,11 +81,12 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
         having = [backup for backup in routine if kind.name in backup.manifest.attempted]
         # Data directories are saved only on request, so the parameters do not show whether the site has any.
         if kind(hosts, BackupSelection()).applies() or (kind is DataPart and having):
-            yield from _of_part(kind, having, limits, now)
-    yield from _rebuilding(store, hosts)
+            yield from _judge_part_backups(kind, having, limits, now)
+    yield from _judge_rebuildability(store, hosts)
 
 
-def _unfinished(store: Store, site: str) -> Iterator[Finding]:
+def _report_unfinished_restores(store: Store, site: str) -> Iterator[Finding]:
+    """Yield a finding for each restore of `site` that has not finished, or one if the attempts cannot be read."""
     try:
         attempts = unfinished_restores(store)
     except BackupError as error:
@@ -110,8 +111,10 @@ def _unfinished(store: Store, site: str) -> Iterator[Finding]:
         yield replace(finding, items=(f"{attempt.backup} at {attempt.started.isoformat()}",))
 
 
-def _of_part(kind: type[Part], backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Iterator[Finding]:
-    """Yield the findings about a part. `backups`: the routine ones that were to save it, the oldest first."""
+def _judge_part_backups(
+    kind: type[Part], backups: Sequence[Backup], limits: Thresholds, now: datetime
+) -> Iterator[Finding]:
+    """Yield findings on a part's last backup and proof. `backups`: the routine ones that tried it, oldest first."""
     part = kind.name
     if not backups:
         yield Finding(
@@ -124,20 +127,22 @@ def _of_part(kind: type[Part], backups: Sequence[Backup], limits: Thresholds, no
     if last is None:
         yield Finding(part, "no usable backup", evidence, hint, id="backup.none-usable")
         return
-    yield _aged("backup.last", part, "the last backup", now - last.manifest.started, limits.backup_hours, last.id, MAKE)
+    yield _judge_age(
+        "backup.last", part, "the last backup", now - last.manifest.started, limits.backup_hours, last.id, MAKE
+    )
     if health.shortcoming:
         finding = Finding(part, "the newest backup is not whole", evidence, hint, Severity.WARNING, id="backup.partial")
         if health.is_usable:  # otherwise the failure is the item
             finding = replace(finding, items=tuple(sorted(health.lacks)))
         yield finding
     if part in refuted(last):  # a later proof of an older backup must not hide this
-        yield _proved(part, [last], limits, now)
+        yield _judge_last_proof(part, [last], limits, now)
     elif kind.prove is not Part.prove:
-        yield _proved(part, backups, limits, now)
+        yield _judge_last_proof(part, backups, limits, now)
 
 
-def _proved(part: str, backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Finding:
-    """Return the latest verdict about a part in these backups. A success that is dated in the future does not count."""
+def _judge_last_proof(part: str, backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Finding:
+    """Return a finding on the latest restore proof of a part. A success dated in the future does not count."""
     proofs = [(proof, backup) for backup in backups if (proof := proofs_of(backup).get(part))]
     proofs.sort(key=lambda pair: pair[0].time, reverse=True)
     for proof, backup in proofs:
@@ -147,7 +152,7 @@ def _proved(part: str, backups: Sequence[Backup], limits: Thresholds, now: datet
                 part, "the last proof of a restore failed", evidence, "read that record", id="backup.proof-failed"
             )
         if proof.result is ProofResult.EQUAL and proof.time <= now + CLOCK_SKEW:
-            return _aged(
+            return _judge_age(
                 "backup.proof",
                 part,
                 "the last proved restore",
@@ -161,8 +166,8 @@ def _proved(part: str, backups: Sequence[Backup], limits: Thresholds, now: datet
     return Finding(part, "no restore was proved", evidence, PROVE, Severity.WARNING, id="backup.never-proved")
 
 
-def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
-    """Compare the software of each host with the last backup that has any."""
+def _judge_rebuildability(store: Store, hosts: Hosts) -> Iterator[Finding]:
+    """Compare each host's software with the last backup of software. Yield findings on which could be rebuilt."""
     try:
         backup = store.find("last", hosts.site.name, [SoftwarePart.name])
     except BackupError as error:
@@ -190,8 +195,8 @@ def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
         yield Finding("", cause, evidence, "", Severity.OK, id="backup.rebuildable")
 
 
-def _aged(stem: str, part: str, what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
-    """Return whether something is recent or too old. `stem` is the beginning of the finding's id."""
+def _judge_age(stem: str, part: str, what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
+    """Return a warning if `age` has reached `hours`, else an OK finding. Its id begins with `stem`."""
     evidence = f"{humanize.naturaltime(age)}: {evidence}"
     if age.total_seconds() >= hours * 3600:
         finding = Finding(part, f"{what} is too old", evidence, hint, Severity.WARNING, id=f"{stem}-too-old")

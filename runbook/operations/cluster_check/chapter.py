@@ -1,4 +1,4 @@
-"""The methods of the notebook `cluster_check`."""
+"""Run the daily check of a cluster: the sections of the notebook `cluster_check`."""
 
 from __future__ import annotations
 
@@ -72,13 +72,13 @@ class ClusterCheck(Operation):
         cluster = ClusterReading(self.site, self.hosts(), limits=self.arguments, baseline=earlier, patience=None)
         diagnosis = check_everything(cluster)
         self.store(baseline.NAME, lambda: measured(cluster))
-        self._record_docker(cluster)
+        self._record_docker_versions(cluster)
         self._gauges = diagnosis.gauges
-        result = self._compare("health", self.site.name, _read_diagnosis(diagnosis, self.site))
+        result = self._compare_with_last_check("health", self.site.name, _read_diagnosis(diagnosis, self.site))
         accepted = {(item.id, item.subject) for item in result.items if item.news is News.ACCEPTED}
         roots = [root for root in diagnosis.roots if (root.id, root.subject) not in accepted]
         self._troubles = [finding for root in roots for finding in (root, *diagnosis.roots[root])]
-        return self._judge("health", result)
+        return self._record_verdict("health", result)
 
     @section("2", "Room that is left")
     def headroom(self) -> Headroom:
@@ -91,15 +91,16 @@ class ClusterCheck(Operation):
 
         Raises DriftFound in verify mode only if the parameters describe such a service as protected.
         """
-        found = access.findings(self.site)
-        doubts = [finding for finding in found if finding.severity is Severity.UNKNOWN]
+        findings = access.findings(self.site)
+        doubts = [finding for finding in findings if finding.severity is Severity.UNKNOWN]
         reading = SectionReading(
-            found,
+            findings,
             counts=lambda finding: finding.severity is Severity.PROBLEM,
             is_unseen=lambda _, subject: may_hide(doubts, subject),
         )
-        return self._judge(
-            "authentication", self._compare("authentication", f"{self.site.name}, open services", reading)
+        return self._record_verdict(
+            "authentication",
+            self._compare_with_last_check("authentication", f"{self.site.name}, open services", reading),
         )
 
     @section("4", "Backups")
@@ -108,17 +109,21 @@ class ClusterCheck(Operation):
 
         Raises DriftFound in verify mode if the directory of the backups is named, and one of these is not in order.
         """
-        found = list(backups.findings(self.hosts(), self.arguments, datetime.now(UTC)))
-        doubts = [finding for finding in found if finding.severity in (Severity.UNKNOWN, Severity.PROBLEM)]
+        findings = list(backups.findings(self.hosts(), self.arguments, datetime.now(UTC)))
+        doubts = [finding for finding in findings if finding.severity in (Severity.UNKNOWN, Severity.PROBLEM)]
         reading = SectionReading(
-            [for_site(finding, self.site) for finding in found],
+            [for_site(finding, self.site) for finding in findings],
             counts=lambda finding: finding.severity.is_alarming and bool(self.arguments.backups),
             is_unseen=lambda _, subject: may_hide(doubts, subject),
         )
-        return self._judge("backups", self._compare("backups", f"{self.site.name}, backups", reading))
+        return self._record_verdict(
+            "backups", self._compare_with_last_check("backups", f"{self.site.name}, backups", reading)
+        )
 
-    def _compare(self, topic: str, heading: str, reading: SectionReading) -> ComparedFindings:
-        """Return the findings of a section as they compare with the last check that has ended it, and store them."""
+    def _compare_with_last_check(self, topic: str, heading: str, reading: SectionReading) -> ComparedFindings:
+        """Return a section's findings, compared with those of the last check that finished it. Store them in the
+        record.
+        """
         name = f"findings.{topic}"
         checks = baseline.read_earlier_checks(self.directory.absolute(), self.site.name)
         earlier = from_builtins(next((values[name] for values in checks if name in values), {}), SectionMemory)
@@ -128,8 +133,9 @@ class ClusterCheck(Operation):
         margin = self.site.find_margin("accepted_warnings")
         return ComparedFindings(heading, tuple(comparison.findings), comparison.gone, margin)
 
-    def _judge(self, topic: str, result: ComparedFindings) -> ComparedFindings:
-        """Record the verdict so far, because later sections may fail or be left out. Return `result`.
+    def _record_verdict(self, topic: str, result: ComparedFindings) -> ComparedFindings:
+        """Add `result` to the examined topics, record the verdict so far (later sections may fail), and return
+        `result`.
 
         Raises DriftFound in verify mode if one of its findings raises the alarm.
         """
@@ -144,7 +150,7 @@ class ClusterCheck(Operation):
             raise DriftFound("\n".join(finding.summary for finding in alarms), alarms[0].hint, result=result)
         return result
 
-    def _record_docker(self, cluster: ClusterReading) -> None:
+    def _record_docker_versions(self, cluster: ClusterReading) -> None:
         names = [host.name for host in self.site.having("docker")]
         answers = run_concurrently(lambda name: cluster.host(name)[ProgramVersion("docker")], names)
         for name, answer in zip(names, answers, strict=True):
@@ -153,12 +159,12 @@ class ClusterCheck(Operation):
 
 
 def _is_unplanned_problem(consequence: Finding, root: Finding) -> bool:
-    """Return whether a consequence is a problem that whoever accepts its root has not chosen."""
+    """Return whether a consequence is a problem, and not an intended effect of its root cause."""
     return consequence.severity is Severity.PROBLEM and (root.id, consequence.id) not in _PLANNED
 
 
 def _read_diagnosis(diagnosis: Diagnosis, site: Site) -> SectionReading:
-    """Return the roots and the risks for the comparison. What a warning explains is among its items."""
+    """Return the root causes and risks as a SectionReading. A warning's consequences are added to its items."""
     findings, hiding = [], []
     explained = [*diagnosis.roots.values(), *(() for _ in diagnosis.risks)]
     for finding, consequences in zip(diagnosis.findings(site.name), explained, strict=True):
@@ -173,6 +179,7 @@ def _read_diagnosis(diagnosis: Diagnosis, site: Site) -> SectionReading:
     hosts = {host.name for host in site.hosts}
 
     def is_unseen(finding_id: str, subject: str) -> bool:
+        """Return whether this check may have missed a finding, so that its absence does not mean that it is gone."""
         if (finding_id, subject) in hidden or subject in broken:  # many rules pass over a daemon that is down
             return True
         if subject in hosts:

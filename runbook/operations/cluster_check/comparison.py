@@ -54,7 +54,7 @@ class Sighting(msgspec.Struct, frozen=True):
 
 
 class SectionMemory(msgspec.Struct, frozen=True):
-    """What a section has found, and for each acceptance the measure of every item that it covers."""
+    """What a section passes to the next check: its items, and by acceptance the measure of each covered item."""
 
     sightings: list[Sighting] = []
     accepted: dict[str, dict[str, float | None]] = {}
@@ -62,7 +62,7 @@ class SectionMemory(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class SectionReading:
-    """What a section has found, and what follows from that for the comparison.
+    """The findings of a section, with the rules for comparing them with the last check.
 
     counts: whether a finding raises the alarm unless it is accepted.
     is_unseen: whether a finding with this id and subject may have been missed.
@@ -89,8 +89,8 @@ class SectionComparison:
         self._now = now
         self._earlier = {(seen.id, seen.subject, seen.item): seen for seen in earlier.sightings}
         self._sightings: dict[tuple[str, str, str], Sighting] = {}
-        self._accepted = self._fix_acceptances(earlier)
-        compared = map(self._compare, reading.findings)
+        self._accepted = self._resolve_acceptances(earlier)
+        compared = map(self._compare_finding, reading.findings)
         self.findings = sorted(compared, key=lambda finding: (not finding.raises_alarm, not finding.is_news))
         missing = [seen for key, seen in self._earlier.items() if key not in self._sightings]
         unseen = [seen for seen in missing if reading.is_unseen(seen.id, seen.subject)]
@@ -99,8 +99,10 @@ class SectionComparison:
         gone = [seen for seen in missing if (seen.id, seen.subject) not in remaining and seen.severity.is_alarming]
         self.gone = tuple(dict.fromkeys(seen.title for seen in gone))
 
-    def _fix_acceptances(self, earlier: SectionMemory) -> dict[str, dict[str, float | None]]:
-        """Return what each acceptance covers. A new one covers what the last check has shown, or else this one."""
+    def _resolve_acceptances(self, earlier: SectionMemory) -> dict[str, dict[str, float | None]]:
+        """Return the items and measures that each acceptance covers: as stored, else from the last check, else this
+        one.
+        """
         before: dict[tuple[str, str], dict[str, float | None]] = {}
         for seen in earlier.sightings:
             if seen.severity is Severity.WARNING:
@@ -113,14 +115,14 @@ class SectionComparison:
         accepted = {}
         for entry in self._entries:
             for subject in entry.subjects:
-                name = _name_acceptance(entry, subject)
+                name = _build_acceptance_key(entry, subject)
                 key = entry.id, subject
                 if covered := earlier.accepted.get(name) or before.get(key) or today.get(key):
                     accepted[name] = covered
         return accepted
 
-    def _compare(self, finding: Finding) -> ComparedFinding:
-        """Return a finding with its news, and remember its items."""
+    def _compare_finding(self, finding: Finding) -> ComparedFinding:
+        """Return a finding marked as new, worse, back, still there or accepted. Store its items in `_sightings`."""
         if finding.severity is Severity.OK:
             return ComparedFinding(**vars(finding))
         is_accepted, remark = self._judge_acceptance(finding)
@@ -137,17 +139,18 @@ class SectionComparison:
         else:
             news = News.STILL_THERE
         for key in keys:
-            self._remember(key, finding, news)
+            self._store_sighting(key, finding, news)
         return ComparedFinding(
             **vars(finding),
             news=news,
             age=self._now - min((seen.since for seen in earlier), default=self._now),
             remark=remark,
             raises_alarm=not is_accepted and self._reading.counts(finding),
-            is_acceptable=not is_accepted and not self._refuse_acceptance(finding),
+            is_acceptable=not is_accepted and not self._explain_unacceptable(finding),
         )
 
-    def _remember(self, key: tuple[str, str, str], finding: Finding, news: News) -> None:
+    def _store_sighting(self, key: tuple[str, str, str], finding: Finding, news: News) -> None:
+        """Store one item in `_sightings`, with the time of its first sighting and the measure last reported as news."""
         since, reported = self._now, finding.measure
         if seen := self._earlier.get(key):
             since = seen.since
@@ -158,15 +161,15 @@ class SectionComparison:
         self._sightings[key] = Sighting(*key, title, finding.severity, reported, finding.measure, since, is_accepted)
 
     def _judge_acceptance(self, finding: Finding) -> tuple[bool, str]:
-        """Return whether a finding is accepted, with the reason; or else why an entry for it does not apply."""
+        """Return (True, the entry's reason) if a finding is accepted, else (False, why its entry fails, or "")."""
         today = datetime.fromtimestamp(self._now, UTC).date()
         remark = ""
         for entry in self._entries:
             if entry.id != finding.id or finding.subject not in entry.subjects or finding.severity is Severity.NOTE:
                 continue
-            if refusal := self._refuse_acceptance(finding):
+            if refusal := self._explain_unacceptable(finding):
                 return False, refusal
-            covered = self._accepted.get(_name_acceptance(entry, finding.subject), {})
+            covered = self._accepted.get(_build_acceptance_key(entry, finding.subject), {})
             items = _hash_items(finding)
             if entry.until and entry.until < today:
                 remark = f"it was accepted until {entry.until}"
@@ -178,7 +181,7 @@ class SectionComparison:
                 return True, entry.reason
         return False, remark
 
-    def _refuse_acceptance(self, finding: Finding) -> str:
+    def _explain_unacceptable(self, finding: Finding) -> str:
         """Return why a finding cannot be accepted; empty if it can."""
         if finding.severity is Severity.PROBLEM:
             return "a problem cannot be accepted"
@@ -202,20 +205,20 @@ def name_items(finding: Finding) -> tuple[str, ...]:
 
 
 def _hash_items(finding: Finding) -> list[str]:
-    return [_fingerprint(item) for item in name_items(finding)]
+    return [_hash_text(item) for item in name_items(finding)]
 
 
 def may_hide(doubts: Iterable[Finding], subject: str) -> bool:
-    """Return whether one of these failures may have kept a finding about `subject` from being made."""
+    """Return whether one of the failures in `doubts` may have hidden a finding about `subject`."""
     return any(not subject or doubt.subject in ("", subject) for doubt in doubts)
 
 
-def _name_acceptance(entry: AcceptedWarning, subject: str) -> str:
-    """An entry with another reason or date accepts the warning anew, as it is then."""
-    return _fingerprint(repr((entry.id, subject, entry.reason, str(entry.until))))
+def _build_acceptance_key(entry: AcceptedWarning, subject: str) -> str:
+    """Return the key of an acceptance. A new reason or date gives a new key, so the warning is accepted afresh."""
+    return _hash_text(repr((entry.id, subject, entry.reason, str(entry.until))))
 
 
-def _fingerprint(text: str) -> str:
+def _hash_text(text: str) -> str:
     return sha256(text.encode(errors="replace"))[:12]
 
 

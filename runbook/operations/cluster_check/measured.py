@@ -1,4 +1,4 @@
-"""The numbers that a check stores in its record, as the baseline of later checks."""
+"""Measure the numbers that a check stores in its record, as the baseline of later checks."""
 
 from __future__ import annotations
 
@@ -20,11 +20,12 @@ def measured(cluster: ClusterReading) -> dict[str, Any]:
     point; `logs`, kB by directory; `errors`, the fingerprints of logged errors by area.
     """
     names = [host.name for host in cluster.site.hosts]
-    numbers = run_concurrently(lambda name: _of_host(cluster, cluster.host(name)), names)
+    numbers = run_concurrently(lambda name: _measure_host(cluster, cluster.host(name)), names)
     return {"time": cluster.time, "hosts": {name: host for name, host in zip(names, numbers, strict=True) if host}}
 
 
-def _of_host(cluster: ClusterReading, host: HostFacts) -> dict[str, Any] | None:
+def _measure_host(cluster: ClusterReading, host: HostFacts) -> dict[str, Any] | None:
+    """Return a host's boot id, disk usage, log sizes and error fingerprints; None if the host cannot be read."""
     site = cluster.site
     try:
         boot, disks, logs = host.need(BOOT_ID).text.strip(), used_disks(site, host), log_sizes(site, host)

@@ -1,4 +1,4 @@
-"""The sentence on the cluster with which the daily check ends."""
+"""Build the sentence on the state of the cluster that ends the daily check."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def verdict(
     left_out: Collection[str],
     accepted: Iterable[Finding] = (),
 ) -> str:
-    """Return the state of the cluster, and the number of causes by severity.
+    """Return one sentence with the state of the cluster and the number of causes by severity.
 
     troubles: what is wrong now, with its consequences, and without mere risks. left_out: what no section has examined.
     accepted: the warnings that are among neither `troubles` nor `findings`.

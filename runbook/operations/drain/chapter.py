@@ -1,4 +1,4 @@
-"""The methods of the notebooks `drain_slaves` and `return_slaves`."""
+"""Drain slaves and return them to service: the sections of the notebooks `drain_slaves` and `return_slaves`."""
 
 from __future__ import annotations
 
@@ -55,32 +55,32 @@ class SlaveOperation(Operation):
     _deadline = DEADLINE  # seconds for each deployment
     _planned: tuple[str, ...] = ()  # outside apply mode: the hosts that an apply would have drained by now
 
-    def _drain(self, site: Site, host: HostParameters) -> DrainPlan:
-        """Move the tasks off a slave of `site`, and bring it down. All gates are asked before the first change."""
+    def _drain_slave(self, site: Site, host: HostParameters) -> DrainPlan:
+        """Get approval, move the tasks off a slave of `site`, and set its maintenance mode to down. Return the plan."""
         hosts = self.on([host])
         with masters_of(site) as masters, part_of_a_change():  # the gates show the whole drain
-            plan = self.agree(lambda: self._plan(site, masters, host), DrainPlan.requests)
+            plan = self.agree(lambda: self._plan_drain(site, masters, host), DrainPlan.requests)
             self.run_step(MaintenanceMode(host, "draining"), masters)
             if not plan.is_down:
-                self._move(site, host, plan)
+                self._move_tasks(site, host, plan)
             self.run_step(MaintenanceMode(host, "down", [move.task for move in plan.interrupted], hosts=hosts), masters)
             self.wait_until(f"{host.name} runs no task", lambda: is_idle(site, masters, host, hosts), self._deadline)
         if self.mode is not Mode.APPLY:
-            self._planned = (*self._before(host), host.name)
+            self._planned = (*self._list_planned_before(host), host.name)
         return plan
 
-    def _plan(self, site: Site, masters: Masters, host: HostParameters) -> DrainPlan:
-        """Return what a drain would do now. Raises CheckFailed if the host's tasks are beyond the leader's reach."""
+    def _plan_drain(self, site: Site, masters: Masters, host: HostParameters) -> DrainPlan:
+        """Return the plan for draining a slave now. Raises CheckFailed if it cannot be drained safely."""
         machine = MachineState.ask(masters.leader(), host)
         if machine.mode == "down":
             return DrainPlan(host.name, is_down=True)
-        self._require(survive_restart(self.on([host]), host, ["mesos_slave"]))
+        self._require_in_plan_and_apply(survive_restart(self.on([host]), host, ["mesos_slave"]))
         if not machine.is_active or len(machine.connected) > 1:
-            probe = partial(self._is_drainable, masters, host)
-            self._require(Precondition(f"{host.name} can be drained", probe, REGISTRATION))
+            probe = partial(self._check_drainable, masters, host)
+            self._require_in_plan_and_apply(Precondition(f"{host.name} can be drained", probe, REGISTRATION))
         forecast = DrainForecast.ask(site)
-        surpluses = _surpluses(self._sizes(host), forecast, host)
-        for earlier in self._before(host):
+        surpluses = _find_surpluses(self._read_original_sizes(host), forecast, host)
+        for earlier in self._list_planned_before(host):
             forecast.drain(earlier)
         moves = forecast.drain(host.name, {app: surplus.before for app, surplus in surpluses.items()})
         plan = DrainPlan(host.name, forecast.slave_id(host.name), moves, forecast.apps, surpluses)
@@ -91,19 +91,21 @@ class SlaveOperation(Operation):
     def _refuse_other_surplus(
         self, site: Site, masters: Masters, host: HostParameters, apps: set[str], forecast: DrainForecast
     ) -> None:
-        """Raise CheckFailed if another drain has left a surplus in `apps`, which scaling would make permanent."""
+        """Raise CheckFailed if another drain has left one of `apps` scaled up: this drain would keep that size."""
         draining, entries = masters.leader().draining(), Registrations.ask(site).slaves
         for other in site.having("mesos_slave"):
-            if other.name in entries and other.name not in (host.name, *self._before(host)):
+            if other.name in entries and other.name not in (host.name, *self._list_planned_before(host)):
                 is_draining = ip_of(other) in draining or entries[other.name].deactivated
-                if is_draining and (raised := apps & _surpluses(self._sizes(other), forecast, other).keys()):
+                if is_draining and (
+                    raised := apps & _find_surpluses(self._read_original_sizes(other), forecast, other).keys()
+                ):
                     message = f"the unfinished drain of {other.name} has left {', '.join(sorted(raised))} scaled up"
                     raise CheckFailed(message, f"first drain {other.name} again, or return it")
 
-    def _before(self, host: HostParameters) -> tuple[str, ...]:
+    def _list_planned_before(self, host: HostParameters) -> tuple[str, ...]:
         return tuple(takewhile(lambda name: name != host.name, self._planned))
 
-    def _is_drainable(self, masters: Masters, host: HostParameters) -> CheckOutcome:
+    def _check_drainable(self, masters: Masters, host: HostParameters) -> CheckOutcome:
         machine = MachineState.ask(masters.leader(), host)
         outcome = machine.accounts_for_tasks(self.on([host]), host.name)
         if outcome.holds and machine.slave is None and machine.scheduled is None:
@@ -111,17 +113,17 @@ class SlaveOperation(Operation):
             return CheckOutcome(False, "its slave is not registered, so its hostname in Mesos is unknown", hint=hint)
         return outcome
 
-    def _require(self, precondition: Precondition) -> None:
-        """Raise CheckFailed unless a claim holds, in a plan too, which must not show what an apply would refuse."""
+    def _require_in_plan_and_apply(self, precondition: Precondition) -> None:
+        """Record a precondition as a check, and raise CheckFailed unless it holds. Do nothing in verify mode."""
         if self.mode is not Mode.VERIFY:
             result = self.check(precondition.claim, precondition.probe, precondition.patience)
             if not result.holds:
                 raise unmet(result.name, result.outcome)
 
-    def _move(self, site: Site, host: HostParameters, plan: DrainPlan) -> None:
-        """Move the tasks that can be moved, and remove every surplus that is left."""
-        sizes, moving = self._sizes(host), sorted({move.app for move in plan.moving})
-        self._note_outdated(sizes, plan.apps, plan.surpluses)
+    def _move_tasks(self, site: Site, host: HostParameters, plan: DrainPlan) -> None:
+        """Store the apps' original sizes on the host, move the movable tasks, and scale the apps back."""
+        sizes, moving = self._read_original_sizes(host), sorted({move.app for move in plan.moving})
+        self._warn_of_changed_apps(sizes, plan.apps, plan.surpluses)
         if apps := sorted({*moving, *plan.surpluses}):
             sizes.begin({app: (plan.size_of(app), Scaling.of(plan.apps[app])) for app in apps})
         for app in moving:
@@ -141,25 +143,28 @@ class SlaveOperation(Operation):
             step.run(self.mode, self.hosts().approval)
         self._scale_back(site, host, sizes, approved=plan.surpluses.values())
 
-    def _return(self, host: HostParameters) -> None:
-        """Undo `_drain`, wherever it stopped. Raises LockHeld while a maintenance command runs for the host."""
+    def _return_slave(self, host: HostParameters) -> None:
+        """End a slave's maintenance, start it, scale its apps back, and wait until it accepts tasks.
+
+        This also undoes an unfinished drain. Raises LockHeld while a maintenance command runs for the host.
+        """
         if self.mode is not Mode.VERIFY:
             refuse_running_commands(self.site, [host])
-        self.wait_until(f"{host.name} answers", lambda: self._answers(host), self._deadline)
+        self.wait_until(f"{host.name} answers", lambda: self._check_ssh(host), self._deadline)
         with masters_of(self.site) as masters:
             # A machine that is down refuses its slave, whereas a deactivated slave may need to run to finish its drain.
             if not MachineState.ask(masters.leader(), host).has_agent_calls:
                 self.run_step(MaintenanceMode(host, "up"), masters)
         hosts = self.on([host])
         hosts.apply(lambda _: [started_slave(forecasts(self.site, hosts)[host.name])])
-        self._reactivate(host)
-        if (sizes := self._sizes(host)).sizes:
+        self._reactivate_slave(host)
+        if (sizes := self._read_original_sizes(host)).sizes:
             forecast = DrainForecast.ask(self.site)
-            self._note_outdated(sizes, forecast.apps, _surpluses(sizes, forecast, host))
+            self._warn_of_changed_apps(sizes, forecast.apps, _find_surpluses(sizes, forecast, host))
         self._scale_back(self.site, host, sizes)
-        self.wait_until(f"{host.name} accepts tasks", lambda: _accepts_tasks(self.site, host), self._deadline)
+        self.wait_until(f"{host.name} accepts tasks", lambda: _check_accepts_tasks(self.site, host), self._deadline)
 
-    def _reactivate(self, host: HostParameters) -> None:
+    def _reactivate_slave(self, host: HostParameters) -> None:
         """Wait until the leader lists a slave, and reactivate it if it is deactivated.
 
         A slave that was away for more than 75 s is not listed, but the registry keeps its deactivation.
@@ -176,14 +181,14 @@ class SlaveOperation(Operation):
     def _scale_back(
         self, site: Site, host: HostParameters, sizes: OriginalSizes, approved: Collection[Surplus] = ()
     ) -> None:
-        """Remove the surplus that a drain left in apps, and then the file. `approved` needs no further gate."""
+        """Scale back the apps that a drain left scaled up, and remove the file of sizes. Ask unless `approved`."""
 
         def requests(surpluses: Mapping[str, Surplus]) -> list[GateRequest]:
             most = {surplus.app: surplus.now for surplus in approved}
             return [scaling_back(host.name, left) for app, left in surpluses.items() if left.now > most.get(app, 0)]
 
         if sizes.sizes:
-            for surplus in self.agree(lambda: _surpluses(sizes, DrainForecast.ask(site), host), requests).values():
+            for surplus in self.agree(lambda: _find_surpluses(sizes, DrainForecast.ask(site), host), requests).values():
                 step = ScaledBack(
                     self.site, surplus.app, surplus.before, surplus.now, force=True, deadline=self._deadline
                 )
@@ -191,28 +196,30 @@ class SlaveOperation(Operation):
         sizes.remove()
 
     @staticmethod
-    def _note_outdated(sizes: OriginalSizes, apps: Mapping[str, MarathonApp], surpluses: Collection[str]) -> None:
+    def _warn_of_changed_apps(
+        sizes: OriginalSizes, apps: Mapping[str, MarathonApp], surpluses: Collection[str]
+    ) -> None:
         for name, size in sizes.sizes.items():
             if name in apps and name not in surpluses and (now := apps[name].instances) > size:
                 text = f"{name} keeps its {now} instances: it had {size} before an earlier drain, but was changed since"
                 emit_note(Note.warning(text))
 
-    def _sizes(self, host: HostParameters) -> OriginalSizes:
+    def _read_original_sizes(self, host: HostParameters) -> OriginalSizes:
         return OriginalSizes.read(self.on([host]))
 
-    def _answers(self, host: HostParameters) -> CheckOutcome:
-        self._sizes(host)
+    def _check_ssh(self, host: HostParameters) -> CheckOutcome:
+        self._read_original_sizes(host)
         return CheckOutcome(True, "it runs commands over SSH")
 
 
-def _surpluses(sizes: OriginalSizes, forecast: DrainForecast, host: HostParameters) -> dict[str, Surplus]:
-    """Return what a drain of the host has added to apps, by their ids."""
+def _find_surpluses(sizes: OriginalSizes, forecast: DrainForecast, host: HostParameters) -> dict[str, Surplus]:
+    """Return the surplus of each app that a drain of the host has left scaled up, by app id."""
     apps = [forecast.apps[name] for name in sorted(sizes.sizes) if name in forecast.apps]
     surpluses = (sizes.surplus(app, forecast.count(app.id, host.name)) for app in apps)
     return {surplus.app: surplus for surplus in surpluses if surplus}
 
 
-def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
+def _check_accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
     """Check that a slave is active, and that the tasks which waited for its return have started.
 
     One with a health check must have its first result: the next host must not be drained while a database recovers.
@@ -302,24 +309,25 @@ class DrainSlaves(SlaveOperation):
                     self._planned = ()  # the earlier hosts are back
                     checked = pending if host is pending[0] else [host]  # all of them before the first change
                     self._require_safe_reboot(checked)
-                plans.append(self._drain(self.site, host))
+                plans.append(self._drain_slave(self.site, host))
                 if self.arguments.command:
-                    self._maintain(host)
+                    self._run_maintenance_command(host)
             if self.arguments.command and self.mode is Mode.APPLY:
                 with part_of_a_change():  # a plan lists the return together with the command
-                    self._return(host)
+                    self._return_slave(host)
                 self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
         if self.mode is not Mode.VERIFY:
-            self._conclusion(plans).record()
+            self._build_conclusion(plans).record()
         return self.changes()
 
     def _require_safe_reboot(self, hosts: Sequence[HostParameters]) -> None:
         """Require that the cluster can do without each host, and that its daemons return if the command reboots it."""
         for host in hosts:
-            self._require(self._dispensable(host))
-            self._require(survive_restart(self.on([host]), host, host.roles))
+            self._require_in_plan_and_apply(self._build_dispensable_precondition(host))
+            self._require_in_plan_and_apply(survive_restart(self.on([host]), host, host.roles))
 
-    def _conclusion(self, plans: Sequence[DrainPlan]) -> Conclusion:
+    def _build_conclusion(self, plans: Sequence[DrainPlan]) -> Conclusion:
+        """Return the conclusion: the moved and interrupted tasks and, if hosts stay drained, how to return them."""
         moving = [move for plan in plans for move in plan.moving]
         interrupted = [move for plan in plans for move in plan.interrupted]
         if self.mode is Mode.PLAN:  # the gates name the apps
@@ -337,12 +345,12 @@ class DrainSlaves(SlaveOperation):
         verdict = f"✓ Drained: {first(names, 10)}. After the maintenance, run:"
         return Conclusion(verdict, lines, [f"{shlex.join(command)} --mode apply"], covers_changes=True)
 
-    def _dispensable(self, host: HostParameters) -> Precondition:
+    def _build_dispensable_precondition(self, host: HostParameters) -> Precondition:
         probe = partial(can_do_without, self.site, host)
         return Precondition(f"the cluster can do without {host.name}", probe, self._deadline)
 
-    def _maintain(self, host: HostParameters) -> None:
-        """Run the operator's command for a host.
+    def _run_maintenance_command(self, host: HostParameters) -> None:
+        """Run the operator's command for a drained host, and store its success. Outside apply mode, only record it.
 
         Raises LockHeld or CheckFailed if it must not run, and StepFailed if it fails.
         """
@@ -354,7 +362,10 @@ class DrainSlaves(SlaveOperation):
         refuse_running_commands(self.site, self.site.hosts)
         with command_lock(self.site, host) as lock, masters_of(self.site) as masters:
             idle = partial(is_idle, self.site, masters, host, self.on([host]))
-            preconditions = [Precondition(f"{host.name} is still drained", idle), self._dispensable(host)]
+            preconditions = [
+                Precondition(f"{host.name} is still drained", idle),
+                self._build_dispensable_precondition(host),
+            ]
             result = run_command(host.name, words, preconditions, lock)
         if result.status is Status.FAILED:
             hint = f"{host.name} stays drained: repair it and run this again, or run the operation return_slaves"
@@ -390,7 +401,7 @@ class ReturnSlaves(SlaveOperation):
         require_systemd(self.on(self.arguments.hosts), "return")
         refuse_containers(self.on(self.arguments.hosts), "mesos_slave", action="start", hint=_BY_HAND)
         for host in self.arguments.hosts:
-            self._return(host)
+            self._return_slave(host)
         if self.mode is Mode.APPLY:
             Conclusion(f"✓ In service: {first([host.name for host in self.arguments.hosts], 10)}.").record()
         return self.changes()

@@ -85,7 +85,8 @@ def run_command(
     with tempfile.TemporaryFile() as output:
 
         def record(status: Status, end: str) -> StepResult:
-            diff = "".join(f" {line}\n" for line in _last_lines(output))
+            """Record and return the command's result, with the end of its output as the diff."""
+            diff = "".join(f" {line}\n" for line in _read_last_lines(output))
             summary = f"{mask(shlex.join(words))} {end}"
             return StepResult(host, LABEL, status, summary, diff, time.monotonic() - began).record()
 
@@ -105,16 +106,17 @@ def run_command(
             emit_note(
                 Note.detail(f"the command for {host} runs as process {process.pid} on this machine", at_once=True)
             )
-            while not _ends(process, HEARTBEAT):
+            while not _wait_for_exit(process, HEARTBEAT):
                 step = f"the command has run for {duration(time.monotonic() - began)}"
                 emit_progress(step, host=host)
         except KeyboardInterrupt:
-            record(Status.FAILED, _interrupt(process))
+            record(Status.FAILED, _interrupt_command(process))
             raise
-        return record(Status.FAILED if process.returncode else Status.CHANGED, _end_of(process))
+        return record(Status.FAILED if process.returncode else Status.CHANGED, _describe_exit(process))
 
 
-def _ends(process: subprocess.Popen[bytes], seconds: float) -> bool:
+def _wait_for_exit(process: subprocess.Popen[bytes], seconds: float) -> bool:
+    """Wait up to `seconds` for a process, and return whether it has ended."""
     try:
         process.wait(seconds)
     except subprocess.TimeoutExpired:
@@ -122,22 +124,22 @@ def _ends(process: subprocess.Popen[bytes], seconds: float) -> bool:
     return True
 
 
-def _end_of(process: subprocess.Popen[bytes]) -> str:
+def _describe_exit(process: subprocess.Popen[bytes]) -> str:
     status = process.returncode
     return f"was ended by signal {-status}" if status < 0 else f"exited with status {status}"
 
 
-def _interrupt(process: subprocess.Popen[bytes]) -> str:
-    """Send SIGINT to the command and its children, as Ctrl-C in a shell does. Return what became of it."""
+def _interrupt_command(process: subprocess.Popen[bytes]) -> str:
+    """Send SIGINT to the command and its children, as Ctrl-C does, and wait briefly. Return the outcome as text."""
     with suppress(ProcessLookupError):  # it has just ended
         os.killpg(process.pid, signal.SIGINT)
-    if _ends(process, GRACE):
-        return f"was interrupted, and {_end_of(process)}"
+    if _wait_for_exit(process, GRACE):
+        return f"was interrupted, and {_describe_exit(process)}"
     return f"was interrupted, and still runs as process {process.pid}: let it end before you run this again"
 
 
-def _last_lines(output: IO[bytes]) -> list[str]:
-    """Return the end of the output, masked. The position in the file, which the command shares, stays where it is."""
+def _read_last_lines(output: IO[bytes]) -> list[str]:
+    """Return the last lines of the output, masked. Does not move the file position, which the command shares."""
     start = max(0, os.fstat(output.fileno()).st_size - _TAIL)
     text = os.pread(output.fileno(), _TAIL, start).decode(errors="replace")
     if start:  # a secret in a line that was cut could not be recognized

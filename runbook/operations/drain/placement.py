@@ -130,7 +130,9 @@ class DrainForecast:
         return sum(task.app == app and task.slave_id == self._ids.get(host) for task in self._tasks.values())
 
     def lose(self, host: str) -> list[TaskMove]:
-        """Return the prediction for a slave that fails, like `drain`: no task gets a replacement before it ends."""
+        """Predict the fate of a failing slave's tasks, none of which is replaced before it ends. Move them in the
+        model.
+        """
         if host in self._ids:
             self._silent.add(self._ids[host])
         return self.drain(host)
@@ -155,19 +157,20 @@ class DrainForecast:
         return moves
 
     def _drain_app(self, host: str, app: MarathonApp, instances: int) -> list[TaskMove]:
+        """Return the prediction for each task of one app on a host, and move or remove these tasks in the model."""
         tasks = [task for task in self._tasks.values() if task.app == app.id]
         here = [task for task in tasks if task.slave_id == self._ids[host]]
-        data, leaves_data = app.data, self._leaves_data(app, host)
+        data, leaves_data = app.data, self._may_leave_data_behind(app, host)
         is_silent = self._ids[host] in self._silent
         surplus = 0 if data or is_silent else max(0, len(tasks) - instances)
         moves = [TaskMove(host, app.id, task.id, Effect.MOVES, "replaced already") for task in here[:surplus]]
-        obstacle = "it is lost with its slave" if is_silent else next(_obstacles(app), "")
+        obstacle = "it is lost with its slave" if is_silent else next(_list_scale_up_obstacles(app), "")
         for task in here[surplus:]:
             effect, reason = Effect.MOVES, ""
-            fit, lacks = self._room(app, tasks)
+            fit, lacks = self._find_room(app, tasks)
             if fit is None or obstacle:
                 effect, reason = Effect.RESTARTS, obstacle or lacks
-                fit, lacks = self._room(app, [other for other in tasks if other not in here])
+                fit, lacks = self._find_room(app, [other for other in tasks if other not in here])
             del self._tasks[task.id]
             if fit is None:
                 moves.append(TaskMove(host, app.id, task.id, Effect.STOPS, "", lacks, data, leaves_data))
@@ -180,15 +183,15 @@ class DrainForecast:
             del self._tasks[task.id]
         return moves
 
-    def _leaves_data(self, app: MarathonApp, host: str) -> bool:
-        """Whether an app has data on its host, and nothing but a lack of room keeps it from starting on another."""
+    def _may_leave_data_behind(self, app: MarathonApp, host: str) -> bool:
+        """Return whether an app has data on its host, and its constraints allow it to start on another."""
         if app.is_resident or all(volume.storage is Storage.EXTERNAL for volume in app.volumes):
             return False
         others = self._capacity.place(app, (), without=[self._ids[host]]).slaves
         constraints = {Shortage.CONSTRAINT, Shortage.MISREAD}
         return any(constraints.isdisjoint(lack.kind for lack in fit.lacks) for fit in others)
 
-    def _room(self, app: MarathonApp, tasks: Sequence[MarathonTask]) -> tuple[SlaveFit | None, str]:
+    def _find_room(self, app: MarathonApp, tasks: Sequence[MarathonTask]) -> tuple[SlaveFit | None, str]:
         """Return a slave that surely has room for one more task beside `tasks`; or None, and what the slaves lack."""
         if app.is_resident:
             return None, "its persistent volume is on this slave"
@@ -199,7 +202,7 @@ class DrainForecast:
         return None, "; ".join(lacks) or "there is no other slave"
 
 
-def _obstacles(app: MarathonApp) -> Iterator[str]:
+def _list_scale_up_obstacles(app: MarathonApp) -> Iterator[str]:
     """Yield the reasons why an app must not run an additional task, even if there is room."""
     if app.data:
         yield f"it writes to {', '.join(app.data)}, so it gets no additional task"

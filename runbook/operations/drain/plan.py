@@ -1,4 +1,4 @@
-"""What the drain of one slave will do, and the gates that show it."""
+"""The plan for draining one slave, and the approval requests that show it."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class DrainPlan:
         return self.surpluses[app].before if app in self.surpluses else self.apps[app].instances
 
     def requests(self) -> Iterator[GateRequest]:
-        """Yield the gates of the drain."""
+        """Yield the approval requests: for the drain, interrupted tasks, data left behind, and scaling back."""
         if self.is_down:
             return
         question = f"drain {self.host}, which runs {plural(len(self.moves), 'task')}"
@@ -66,7 +66,7 @@ class DrainPlan:
 
 
 def ending_tasks(gate: str, clauses: list[str], moves: Iterable[TaskMove], evidence: pd.DataFrame) -> GateRequest:
-    """Return a gate that ends tasks. If one has data, the gate names that, and covers `restart-stateful-app`."""
+    """Return the request of a gate that ends tasks. It names any data, and then also covers `restart-stateful-app`."""
     data = data_at_stake(moves)
     return GateRequest(gate, "; ".join([*clauses, *data]), evidence, (RESTART_STATEFUL,) if data else ())
 
@@ -79,7 +79,7 @@ def leaving_data(moves: Iterable[TaskMove]) -> Iterator[GateRequest]:
 
 
 def scaling_back(host: str, surplus: Surplus) -> GateRequest:
-    """Return the gate before the surplus that a drain of `host` has left in an app is removed."""
+    """Return the approval request for scaling back an app that a drain of `host` has left scaled up."""
     question = f"scale {surplus.app} back to {surplus.before}, and cancel its deployment if one runs"
     evidence = pd.DataFrame([{"host": host, "app": surplus.app, "now": surplus.now, "before": surplus.before}])
     return GateRequest(CHANGE, question, evidence)

@@ -1,4 +1,4 @@
-"""Whether the quorums of a cluster survive a maintenance command, which may reboot its host."""
+"""Check that the quorums of a cluster survive a maintenance command, which may reboot its host."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _CAN_SPARE: Mapping[Role, Callable[[Site, str], CheckOutcome]] = {
 
 
 def takes_part(site: Site, host: HostParameters) -> CheckOutcome:
-    """Check that the services of a host, other than its slave, are complete across the cluster."""
+    """Check that for each role of a host, except the slave, all daemons of that role are part of the cluster."""
     return completeness(site, [role for role in host.roles if role != "mesos_slave"])
 
 

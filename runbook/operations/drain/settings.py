@@ -1,4 +1,4 @@
-"""The precondition of a drain that the daemons of the host will come back as they run now."""
+"""Check before a drain that the host's daemons would restart with the settings that they have now."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ def survive_restart(hosts: Hosts, host: HostParameters, roles: Collection[str]) 
     sources += [marathon.flag_source(hosts.site)] if "marathon" in roles else []
 
     def probe() -> CheckOutcome:
+        """Read each daemon's flags. Fail at the first daemon that cannot be read or would lose a setting."""
         for source in sources:
             flags = Flags.ask(source, hosts)[host.name]
             try:

@@ -32,7 +32,7 @@ ROUNDS = 8
 AGAIN = "run this again, which plans with the current state; or undo the drain with the operation return_slaves"
 
 
-def _task_ids(app: MarathonApp) -> set[str]:
+def _collect_task_ids(app: MarathonApp) -> set[str]:
     return {task.id for task in app.instance_tasks}
 
 
@@ -66,29 +66,30 @@ class MovedTasks(NamedAppStep[MarathonApp]):
         return MarathonApp.of(client.app(self.app))
 
     def plan(self, state: MarathonApp) -> Change | None:
-        if not (tasks := self._leaving(state)):
+        if not (tasks := self._list_leaving_tasks(state)):
             return None
         summary = f"scale up, wait for health, then kill {plural(len(tasks), 'task')} and scale to {self.instances}"
         return Change(summary, "".join(f"-{task}\n" for task in tasks))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
-        planned = Precondition(f"{self.app} is as planned", lambda: self._is_as_planned(self.read(client)))
+        planned = Precondition(f"{self.app} is as planned", lambda: self._check_as_planned(self.read(client)))
         return [planned, *super().preconditions(client, change)]
 
     def request(self, client: Marathon) -> AppChange:
+        """Scale the app up until enough tasks run elsewhere, then kill those on the slave. Raises StepFailed."""
         self.verify(client, None, None)  # a deployment that was in progress may have changed the app
         app = self.read(client)
-        if not (outcome := self._is_as_planned(app)).holds:
+        if not (outcome := self._check_as_planned(app)).holds:
             raise StepFailed(f"{self.app}: {outcome.text}; no task was killed", outcome.hint)
-        found = self._leaving(app)
+        first_leaving = self._list_leaving_tasks(app)
         for _ in range(ROUNDS):
-            if not (leaving := self._leaving(app)):
+            if not (leaving := self._list_leaving_tasks(app)):
                 return AppChange.unchanged(app.raw)
             needed = self.instances + len(leaving)
             if app.instances >= needed:
-                kill = partial(self._kill, client, app, found)
-                return self._resize(client, app, app.instances - len(leaving), kill)[0]
-            scaled, scaling = self._resize(client, app, needed, partial(client.scale, self.app, needed))
+                kill = partial(self._kill_leaving_tasks, client, app, first_leaving)
+                return self._resize_app(client, app, app.instances - len(leaving), kill)[0]
+            scaled, scaling = self._resize_app(client, app, needed, partial(client.scale, self.app, needed))
             self.verify(client, None, scaled)
             app = self.read(client)
             if not scaling.explains(app) or app.data:
@@ -98,23 +99,29 @@ class MovedTasks(NamedAppStep[MarathonApp]):
             "make room on the other slaves and drain again, or undo it with the operation return_slaves",
         )
 
-    def _kill(self, client: Marathon, app: MarathonApp, found: Sequence[str]) -> AppChange:
-        """Kill the leaving tasks of `app`, unless a task has ended since `found` or `app` were read.
+    def _kill_leaving_tasks(self, client: Marathon, app: MarathonApp, first_leaving: Sequence[str]) -> AppChange:
+        """Kill the leaving tasks of `app`, and scale it down. `first_leaving`: those that were leaving at the start.
 
-        Its successor is not ready yet, or no plan named it.
+        Raises StepFailed if a task was replaced meanwhile: its successor is not ready yet, or no plan named it.
         """
-        leaving = self._leaving(app)
-        added = [task for task in leaving if task not in found]
-        if _task_ids(self.read(client)) != _task_ids(app) or (added and not set(found) <= set(leaving)):
+        leaving = self._list_leaving_tasks(app)
+        added = [task for task in leaving if task not in first_leaving]
+        if _collect_task_ids(self.read(client)) != _collect_task_ids(app) or (
+            added and not set(first_leaving) <= set(leaving)
+        ):
             raise StepFailed(f"a task of {self.app} was replaced during the drain; no task was killed", AGAIN)
         if added:
             emit_note(f"{self.label}: also ending {', '.join(added)}, started there meanwhile")
         return client.kill_and_scale(self.app, leaving)
 
-    def _resize(
+    def _resize_app(
         self, client: Marathon, app: MarathonApp, size: int, send: Callable[[], AppChange]
     ) -> tuple[AppChange, Scaling]:
-        """Send a request that gives the app this size. Return its result, and what the drain has made of the app."""
+        """Call `send`, which gives the app this size, and `remember` before and after. Return its result and the
+        Scaling.
+
+        Raises StepFailed, without sending, if someone else has changed the app.
+        """
         self.remember(scaling := Scaling.of(app, requested=size))
         if Scaling.of(self.read(client)) != Scaling.of(app):
             self.remember(Scaling.of(app))
@@ -125,8 +132,9 @@ class MovedTasks(NamedAppStep[MarathonApp]):
             self.remember(scaling := Scaling.of(app))
         return change, scaling
 
-    def _is_as_planned(self, app: MarathonApp) -> CheckOutcome:
-        leaving, size = self._leaving(app), self.instances + self.surplus
+    def _check_as_planned(self, app: MarathonApp) -> CheckOutcome:
+        """Check that the app keeps no data, has the planned size, and has no unplanned task on the slave."""
+        leaving, size = self._list_leaving_tasks(app), self.instances + self.surplus
         if app.data:
             problem = f"it writes to {', '.join(app.data)}, so it must not get an additional task"
         elif app.instances != size:
@@ -137,7 +145,7 @@ class MovedTasks(NamedAppStep[MarathonApp]):
             return CheckOutcome(True, f"{plural(size, 'instance')}, {len(leaving)} to move, no data on a host")
         return CheckOutcome(False, problem, hint=AGAIN, final=True)
 
-    def _leaving(self, app: MarathonApp) -> list[str]:
+    def _list_leaving_tasks(self, app: MarathonApp) -> list[str]:
         tasks = {task.id for task in app.instance_tasks if task.slave_id == self.slave_id}
         return sorted(tasks - self.staying)
 

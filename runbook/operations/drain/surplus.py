@@ -37,7 +37,7 @@ class Scaling:
         return cls(app.instances, app.version, requested)
 
     def explains(self, app: MarathonApp) -> bool:
-        """Whether the app is still as it was seen, or has the size that was requested."""
+        """Return whether the app still has this size and version, or has the requested size."""
         return Scaling.of(app, self.requested) == self or app.instances == self.requested
 
 
@@ -71,7 +71,7 @@ class OriginalSizes:
             raise StepFailed(f"{host}: {SIZES} is damaged: {error}", hint) from error
 
     def surplus(self, app: MarathonApp, tasks_here: int) -> Surplus | None:
-        """Return what a drain has added to an app, which has `tasks_here` tasks on the host; None if it added nothing.
+        """Return the surplus that a drain has left in an app with `tasks_here` tasks on the host, or None.
 
         Without an entry in `raised`, a surplus counts only if a drain could have added it: one instance for each task
         on the host. An app that keeps data has no surplus, because Marathon would choose which of its tasks ends.
@@ -82,20 +82,20 @@ class OriginalSizes:
         return Surplus(app.id, before, now) if now > before and is_ours and not app.data else None
 
     def begin(self, apps: Mapping[str, tuple[int, Scaling]]) -> None:
-        """Replace the content by the original size and the current state of these apps."""
+        """Replace all entries with the original size and current Scaling of these apps, and write the file."""
         self.sizes = {app: size for app, (size, _) in apps.items()}
         self.raised = {app: scaling for app, (_, scaling) in apps.items()}
-        self._write()
+        self._write_file()
 
     def update(self, app: str, scaling: Scaling) -> None:
-        """Store what the drain has made of an app, or is about to."""
+        """Set an app's entry in `raised`, and write the file on the host."""
         self.raised[app] = scaling
-        self._write()
+        self._write_file()
 
     def remove(self) -> None:
         """Remove the file."""
         self.hosts.apply([Absent(SIZES)])
 
-    def _write(self) -> None:
+    def _write_file(self) -> None:
         content = {**self.sizes, "raised": {app: vars(scaling) for app, scaling in self.raised.items()}}
         self.hosts.apply([File(SIZES, f"{json.dumps(content)}\n")])

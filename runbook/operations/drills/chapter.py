@@ -1,4 +1,4 @@
-"""The methods of the notebook `failover_drill`."""
+"""Run a failover drill: the sections of the notebook `failover_drill`."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class FailoverDrill(Operation):
     arguments: Arguments
 
     def configure(self, *values: object, **given: object) -> None:
-        """Also refuse a drill that does not suit its host, or that the site would not survive."""
+        """Set the arguments. Raise ParameterError if the drill does not suit its host or the site's redundancy."""
         super().configure(*values, **given)
         drill, named = self.arguments.drill, self.arguments.host
         self._drill = drill
@@ -99,7 +99,7 @@ class FailoverDrill(Operation):
     @section("1", "Prediction")
     def prediction(self) -> Table:
         """Return the affected daemons and the predicted effects. Changes nothing. Raises ServiceError."""
-        scenario = self._scenario()
+        scenario = self._build_scenario()
         return Table(scenario.table(), f"drill {self._drill}: the fault lasts {scenario.limit} s at most")
 
     @section("2", "The drill")
@@ -109,27 +109,29 @@ class FailoverDrill(Operation):
         In plan and verify mode, only check that the cluster is healthy. Raises GateRefused and ApplyFailed, and
         CheckFailed if the cluster is not healthy, does not react within the limit, or does not recover.
         """
-        healthy = self.check(HEALTHY, self._is_ready, deadline=30.0, required=True)
+        healthy = self.check(HEALTHY, self._check_ready, deadline=30.0, required=True)
         if self.mode is not Mode.APPLY:
             if healthy.holds and self.mode is Mode.PLAN:
-                self._approved_scenario()
+                self._get_approved_scenario()
                 foresee_canary(self.site, self.mode)
             self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
             return healthy
-        scenario = self._approved_scenario()
+        scenario = self._get_approved_scenario()
         observer = Observer(self.site, Instances.ask(self.site).aliases)
         with observer.running(), part_of_a_change():  # the gate has shown the whole drill
             try:
-                fault = self._cause(scenario, observer)
+                fault = self._inject_fault(scenario, observer)
             except CheckFailed:  # the fault has ended, and must not leave Marathon without a leader
-                wait_for(RECOVERED, lambda: _recovery(self.site, observer), scenario.limit)
+                wait_for(RECOVERED, lambda: _check_recovery(self.site, observer), scenario.limit)
                 restart_stalled(self.hosts("marathon"))
                 raise
-            self._recover(observer)
+            self._wait_for_recovery(observer)
         lanes = [ServiceLane(ROLES[role].title, observer.samples[role], scenario.outage(role)) for role in ELECTED]
         self._availability = Availability(lanes, fault)
         canary(self.site, self.mode, self.hosts().approval, active=True)  # without offers no task is replaced
-        result = self.check("the cluster is as before", lambda: _comparison(self.site, scenario, lanes), RECOVERY)
+        result = self.check(
+            "the cluster is as before", lambda: _compare_with_prediction(self.site, scenario, lanes), RECOVERY
+        )
         if result.holds and result.outcome.table is not None:
             lines = [
                 f"{mark[0]} {subject}: {measure}: {measured} (predicted: at most {predicted})"
@@ -143,27 +145,30 @@ class FailoverDrill(Operation):
         """Return a picture of the drill, or None if it was not run."""
         return self._availability
 
-    def _is_ready(self) -> CheckOutcome:
+    def _check_ready(self) -> CheckOutcome:
         """Check that the cluster is healthy, and that the standbys of Marathon can take over."""
-        health = _health(self.site)
+        health = _check_health(self.site)
         if health.holds and not (standbys := none_stalled(self.hosts("marathon"))).holds:
             return standbys
         return health
 
-    def _scenario(self) -> Scenario:
+    def _build_scenario(self) -> Scenario:
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
         for host, roles in scenario.victims.items():
             faults.require_units(self.hosts().only(host), roles)
         return scenario.with_tasks(DrainForecast.ask(self.site)) if scenario.hosts("mesos_slave") else scenario
 
-    def _approved_scenario(self) -> Scenario:
-        """Return the current scenario once it is approved, on a healthy cluster. `yes` approves it only on a lab."""
+    def _get_approved_scenario(self) -> Scenario:
+        """Build the scenario, ask for its approval, and return it. `--yes` approves a drill only on a lab.
+
+        Checks the cluster's health again after the answer. Records skipped steps and raises GateRefused if refused.
+        """
         lab, shown = is_lab(self.site), list[Scenario]()
 
         def plan() -> Scenario:
             if shown:  # the answer may have taken long
-                self.wait_until(f"{HEALTHY} after the approval", self._is_ready, 30.0)
-            shown.append(self._scenario())
+                self.wait_until(f"{HEALTHY} after the approval", self._check_ready, 30.0)
+            shown.append(self._build_scenario())
             return shown[-1]
 
         approval = self.hosts().approval
@@ -174,38 +179,40 @@ class FailoverDrill(Operation):
             quoted = [f"'{gate}'" for gate in gates]
             summary = f"gate {' or '.join(quoted)} was not approved"
             for host in shown[-1].victims:
-                StepResult(host, self._fault(shown[-1], host).name, Status.SKIPPED, summary).record()
+                StepResult(host, self._build_fault(shown[-1], host).name, Status.SKIPPED, summary).record()
             if lab or "--yes" not in (refused.hint or ""):
                 raise
             hint = f"add {' and '.join(quoted)} to approvals in the parameters: --yes approves a drill only on a lab"
             raise GateRefused(refused.message, f"run with --approve {' --approve '.join(gates)}, or {hint}") from None
 
-    def _fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
+    def _build_fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
         if scenario.drill == "partition":
-            return faults.cut_off(self.site, _host(self.site, name))
+            return faults.cut_off(self.site, _find_host(self.site, name))
         return faults.frozen(self.site.on(name), scenario.victims[name])
 
-    def _cause(self, scenario: Scenario, observer: Observer) -> tuple[float, float]:
-        """Cause the fault until the cluster has reacted. Return its start and end times on the observer's clock."""
+    def _inject_fault(self, scenario: Scenario, observer: Observer) -> tuple[float, float]:
+        """Cause the fault, await the cluster's reaction, and always end it. Return its start and end on `observer`."""
         hosts = self.hosts().only(*scenario.victims)
         try:
-            hosts.apply(lambda host: [self._fault(scenario, host.name).begun(hosts.record, scenario.limit + WATCHDOG)])
+            hosts.apply(
+                lambda host: [self._build_fault(scenario, host.name).begun(hosts.record, scenario.limit + WATCHDOG)]
+            )
             began, observer.hidden = observer.now, scenario.victims
-            self.check(REACTS, lambda: _reaction(self.site, scenario, observer), scenario.limit)
+            self.check(REACTS, lambda: _check_reaction(self.site, scenario, observer), scenario.limit)
             for host in scenario.hosts("mesos_slave"):
-                removed = partial(_removal, self.site, scenario, observer, host)
+                removed = partial(_check_slave_removed, self.site, scenario, observer, host)
                 self.check(f"Mesos removes the slave of {host}", removed, TAKEOVER)
             return began, observer.now
         finally:
-            self._undo(scenario, hosts)
+            self._end_fault(scenario, hosts)
             observer.hidden = {}
 
-    def _recover(self, observer: Observer) -> None:
+    def _wait_for_recovery(self, observer: Observer) -> None:
         """Wait until all daemons take part again, and restart the instances of Marathon that the fault has stalled."""
         marathons, deadline = self.hosts("marathon"), observer.now + RECOVERY
 
         def recovery() -> CheckOutcome:
-            outcome = wait_for(RECOVERED, lambda: _recovery(self.site, observer), STALL)
+            outcome = wait_for(RECOVERED, lambda: _check_recovery(self.site, observer), STALL)
             standbys = none_stalled(marathons)
             return outcome if standbys.holds else standbys
 
@@ -214,11 +221,11 @@ class FailoverDrill(Operation):
                 break
         self.check(RECOVERED, recovery, max(deadline - observer.now, 0.0))
 
-    def _undo(self, scenario: Scenario, hosts: Hosts) -> None:
-        """End the fault on all victims, and only then record it. Raises ApplyFailed."""
+    def _end_fault(self, scenario: Scenario, hosts: Hosts) -> None:
+        """End the fault on all victims, and only then record the results. Raises ApplyFailed."""
 
         def undo(host: str) -> StepResult:
-            return self._fault(scenario, host).undo(hosts, host, hosts.record)
+            return self._build_fault(scenario, host).undo(hosts, host, hosts.record)
 
         results = [result.record() for result in run_concurrently(undo, scenario.victims)]
         if failed := [f"{result.host}: {result.step}: {result.summary}" for result in results if result.status in BAD]:
@@ -226,11 +233,11 @@ class FailoverDrill(Operation):
             raise ApplyFailed("\n".join(failed), hint)
 
 
-def _host(site: Site, name: str) -> HostParameters:
+def _find_host(site: Site, name: str) -> HostParameters:
     return next(host for host in site.hosts if host.name == name)
 
 
-def _reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcome:
+def _check_reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcome:
     """Check that other hosts have taken over or, in the drill `quorum`, that ZooKeeper and Mesos have no leader."""
     hint = "read the logs of the remaining hosts: runbook operate collect SITE"
     leaders = {role: observer.leader(role) for role in ELECTED}
@@ -241,21 +248,21 @@ def _reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcom
     if any(leader in (None, *scenario.hosts(role)) for role, leader in leaders.items()):
         return CheckOutcome(False, text, hint=hint)
     for host in scenario.hosts("mesos_slave"):
-        outcome = _removal(site, scenario, observer, host)
+        outcome = _check_slave_removed(site, scenario, observer, host)
         if outcome.evaluated and not outcome.holds:
             return CheckOutcome(False, f"{text}; {outcome.text}", hint=hint)
     return CheckOutcome(True, text)
 
 
-def _removal(site: Site, scenario: Scenario, observer: Observer, host: str) -> CheckOutcome:
+def _check_slave_removed(site: Site, scenario: Scenario, observer: Observer, host: str) -> CheckOutcome:
     if (leader := observer.leader("mesos_master")) is None:
         return CheckOutcome(False, "no master leads")
     # The leader is asked directly: a frozen master would delay the answer.
-    with MesosMaster.of(site, _host(site, leader)) as master:
-        return removal(master, _host(site, host), scenario.before.removals, scenario.before.reregistration)
+    with MesosMaster.of(site, _find_host(site, leader)) as master:
+        return removal(master, _find_host(site, host), scenario.before.removals, scenario.before.reregistration)
 
 
-def _health(site: Site) -> CheckOutcome:
+def _check_health(site: Site) -> CheckOutcome:
     """Check that all daemons take part, and that all apps have their instances."""
     outcome = completeness(site)
     if not outcome.holds:
@@ -269,13 +276,13 @@ def _health(site: Site) -> CheckOutcome:
     return replace(outcome, text=f"{outcome.text}, and all apps have their instances")
 
 
-def _recovery(site: Site, observer: Observer) -> CheckOutcome:
+def _check_recovery(site: Site, observer: Observer) -> CheckOutcome:
     if missing := [ROLES[role].title for role in ELECTED if observer.leader(role) is None]:
         return CheckOutcome(False, f"{', '.join(missing)}: no leader", hint="run the operation cluster_check")
     return completeness(site)
 
 
-def _stranded(site: Site, scenario: Scenario) -> list[str]:
+def _describe_stranded_apps(site: Site, scenario: Scenario) -> list[str]:
     """Describe each app that has fewer tasks than before on the host of its data."""
     before = Counter((move.app, move.host, move.data) for move in scenario.moves if move.leaves_data)
     if not before:
@@ -288,12 +295,12 @@ def _stranded(site: Site, scenario: Scenario) -> list[str]:
     ]
 
 
-def _comparison(site: Site, scenario: Scenario, lanes: list[ServiceLane]) -> CheckOutcome:
+def _compare_with_prediction(site: Site, scenario: Scenario, lanes: list[ServiceLane]) -> CheckOutcome:
     """Check that the cluster is healthy again, with prediction and measurement as the evidence."""
-    health = _health(site)
+    health = _check_health(site)
     if not health.holds:
         return health
-    if stranded := _stranded(site, scenario):
+    if stranded := _describe_stranded_apps(site, scenario):
         hint = "stop the app before it writes more, and start it again on the host that has its data"
         return CheckOutcome(False, "; ".join(stranded), hint=hint, final=True)
     rows: list[tuple[str, str, int, int]] = []

@@ -72,13 +72,15 @@ class InjectedFault:
         """Return the step that causes the fault for at most `seconds`. `record` is the name of the record."""
         present = " && ".join(self.signs)
         begin = f"{MAIN}{self.begin}"
-        script = _BEGIN.format(token=_token(record), seconds=seconds, begin=begin, end=self.end, present=present)
+        script = _BEGIN.format(
+            token=_quote_token_path(record), seconds=seconds, begin=begin, end=self.end, present=present
+        )
         return Command(self.name, self.functions + present, self.functions + script)
 
     def ended(self, record: str) -> Command:
         """Return the step that removes the fault and its watchdog."""
-        absent = " && ".join(f"! {sign}" for sign in (f"[ -e {_token(record)} ]", *self.signs))
-        script = f"{MAIN}{self.end}\nrm -f {_token(record)}"
+        absent = " && ".join(f"! {sign}" for sign in (f"[ -e {_quote_token_path(record)} ]", *self.signs))
+        script = f"{MAIN}{self.end}\nrm -f {_quote_token_path(record)}"
         return Command(f"undo: {self.name}", self.functions + absent, self.functions + script)
 
     def undo(self, hosts: Hosts, host: str, record: str) -> StepResult:
@@ -97,7 +99,7 @@ class InjectedFault:
         return StepResult(host, step.label, status, summary, "", time.monotonic() - began)
 
 
-def _token(record: str) -> str:
+def _quote_token_path(record: str) -> str:
     return quote(f"/run/runbook-drill-{record}")
 
 

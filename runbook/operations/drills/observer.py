@@ -1,4 +1,4 @@
-"""What clients see during a drill: one request per second to ZooKeeper, to the masters, and to Marathon."""
+"""Sample the leaders during a drill as clients do: one request per second to ZooKeeper, masters and Marathon."""
 
 from __future__ import annotations
 
@@ -24,26 +24,26 @@ INTERVAL = 1.0
 TIMEOUTS = Timeouts(connect=2.0, read=2.0, whole=2.0)
 
 
-def _zookeeper(site: Site, host: HostParameters) -> bool:
+def _is_zookeeper_leader(site: Site, host: HostParameters) -> bool:
     answer = four_letter_word(host.address, site.zookeeper.client_port, "srvr", TIMEOUTS.whole)
     return parse_srvr(answer).mode in ("leader", "standalone")
 
 
-def _master(site: Site, host: HostParameters) -> bool:
+def _is_mesos_leader(site: Site, host: HostParameters) -> bool:
     with MesosMaster.of(site, host, timeouts=TIMEOUTS) as master:
         return RECOVERED in master.metrics()
 
 
-def _marathon(site: Site, host: HostParameters, aliases: Mapping[str, str] | None = None) -> bool:
+def _is_marathon_leader(site: Site, host: HostParameters, aliases: Mapping[str, str] | None = None) -> bool:
     with Marathon.of(site, [host], timeouts=TIMEOUTS) as marathon:
         leader = marathon.leader()
         return (aliases or {}).get(leader, leader) == marathon.announced(host.name)
 
 
 _LEADS: Mapping[Role, Callable[[Site, HostParameters], bool]] = {
-    "zookeeper": _zookeeper,
-    "mesos_master": _master,
-    "marathon": _marathon,
+    "zookeeper": _is_zookeeper_leader,
+    "mesos_master": _is_mesos_leader,
+    "marathon": _is_marathon_leader,
 }
 """For each role, whether the daemon of a host answers as the leader."""
 
@@ -59,7 +59,7 @@ class Observer:
         self.hidden: Mapping[str, tuple[Role, ...]] = {}
         self._site = site
         self._leads = dict(_LEADS)
-        self._leads["marathon"] = partial(_marathon, aliases=aliases)
+        self._leads["marathon"] = partial(_is_marathon_leader, aliases=aliases)
         self._began = time.monotonic()
         self._ended = threading.Event()
 
@@ -72,7 +72,7 @@ class Observer:
     def running(self) -> Iterator[None]:
         """Take samples for the duration of a `with` block."""
         with ThreadPoolExecutor(len(_LEADS), thread_name_prefix="observer") as pool:
-            observations = [pool.submit(self._observe, role) for role in _LEADS]
+            observations = [pool.submit(self._sample_until_ended, role) for role in _LEADS]
             try:
                 yield
             finally:
@@ -84,7 +84,9 @@ class Observer:
         """Return the host that answered the last request as the leader of a role, or None."""
         return self.samples[role][-1].leader if self.samples[role] else None
 
-    def _observe(self, role: Role) -> None:
+    def _sample_until_ended(self, role: Role) -> None:
+        """Ask a role's hosts who leads, every `INTERVAL` seconds until the end, and append each answer to `samples`."""
+
         def leads(host: HostParameters) -> bool:
             try:
                 return role not in self.hidden.get(host.name, ()) and self._leads[role](self._site, host)

@@ -1,4 +1,4 @@
-"""Whether Mesos has removed the slave of a drill's victim.
+"""Check whether Mesos has removed the slave of a drill's victim.
 
 Absence from the leader's state does not show it: a new leader lists no slave until that slave registers again, and
 gives it `slave_reregister_timeout` to do so. Source: tests/payloads/mesos-0.28.0/operations/leader-host-lost.log.

@@ -1,4 +1,4 @@
-"""Which daemons a drill affects, and the longest outage that the time-outs of the cluster allow.
+"""Choose the daemons that a drill affects, and predict the longest outage from the cluster's timeouts.
 
 A ZooKeeper follower abandons its leader after `syncLimit` ticks. The leader of Mesos or of Marathon is replaced when
 its session expires, at the first tick after the session time-out. While ZooKeeper has no leader no session expires, but
@@ -139,7 +139,7 @@ class Scenario:
         return cls(drill, dict.fromkeys(names, roles), before)
 
     def with_tasks(self, forecast: DrainForecast) -> Scenario:
-        """Return the scenario with the prediction for each task on an affected slave."""
+        """Return a copy with a prediction for each task on an affected slave. Drops those slaves from `forecast`."""
         return replace(self, moves=tuple(move for host in self.hosts("mesos_slave") for move in forecast.lose(host)))
 
     def hosts(self, role: Role) -> list[str]:

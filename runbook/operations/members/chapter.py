@@ -1,4 +1,4 @@
-"""The methods of the notebook `change_members`."""
+"""Add, remove and replace hosts: the sections of the notebook `change_members`."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     arguments: Arguments
 
     def configure(self, *values: object, **given: object) -> None:
-        """Also refuse a change that is not safe."""
+        """Set the arguments, and compute the transition. Raises ParameterError if the change is not safe."""
         super().configure(*values, **given)
         self._transition = Transition.of(self.site, self.arguments.previous, self.arguments.lost)
         self._chapter_run.reachable = with_former_hosts(self.site, self._transition.previous)
@@ -96,19 +96,19 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     @section("2", "New members of ZooKeeper")
     def grow_ensemble(self) -> Table:
         """Add members one at a time, then write the new address of the ensemble for its clients."""
-        self._approve()
+        self._prepare_once()
         self._change_ensemble(lambda stage: stage.joining)
         if self._transition.changes("zookeeper"):
             self.include(ZooKeeper, self.site, self.site.hosts).write_connection_string()
-        self._restart_stalled()
+        self._restart_stalled_marathons()
         return self.changes()
 
     @section("3", "Masters")
     def masters(self) -> Table:
         """Replace, add or remove masters, as the 'Operational Guide' of Mesos prescribes."""
-        self._approve()
+        self._prepare_once()
         change = self._transition
-        joining, leaving = change.joining("mesos_master"), self._leaving_masters()
+        joining, leaving = change.joining("mesos_master"), self._order_leaving_masters()
         if joining:
             announced = MasterEnsemble.ask(self.site).answering
             unstarted = self.on(host for host in joining if host.name not in announced)
@@ -119,9 +119,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                     steps.require_empty(unstarted.only(name), replicated_log(work_dir))
             self.include(MesosMasters, self.site, joining).install()  # before any old master is stopped
         if joining and not leaving:
-            self._count_voters(change.previous.having("mesos_master"), self.site.quorum)
+            self._wait_for_voters(change.previous.having("mesos_master"), self.site.quorum)
         for position, host in enumerate(leaving):
-            self._fence(host, leaving[position + 1 :] if joining else ())
+            self._fence_master(host, leaving[position + 1 :] if joining else ())
             if joining:
                 self._start_masters((joining[position],))
         if change.changes("mesos_master") or change.affected("mesos_master"):
@@ -131,7 +131,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     @section("4", "Marathon")
     def marathon(self) -> Table:
         """Start new instances, restart the others if the ensemble has a new address, and stop those that leave."""
-        self._approve()
+        self._prepare_once()
         change, site = self._transition, self._transition.overlap("marathon")
         if joining := change.joining("marathon"):
             self.include(MarathonChapter, site, joining).install()
@@ -157,7 +157,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     @section("5", "Slaves")
     def slaves(self) -> Table:
         """Set up new slaves, restart the others if the ensemble has a new address, and drain those that leave."""
-        self._approve()
+        self._prepare_once()
         change = self._transition
         if joining := change.joining("mesos_slave"):
             self.include(MesosSlaves, self.site, joining).install()
@@ -172,7 +172,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if affected := (*change.affected("mesos_slave"), *engines):
             self.include(MesosSlaves, self.site, affected).start()
         for host in joining:  # one that an earlier change has drained and removed returns deactivated
-            self._reactivate(host)
+            self._reactivate_slave(host)
         for host in change.alive(change.leaving("mesos_slave")):
             self._remove_slave(host)
         return self.changes()
@@ -180,9 +180,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     @section("6", "Former members of ZooKeeper")
     def shrink_ensemble(self) -> Table:
         """Remove members one at a time. Their clients already have the new address."""
-        self._approve()
+        self._prepare_once()
         self._change_ensemble(lambda stage: not stage.joining)
-        self._restart_stalled()
+        self._restart_stalled_marathons()
         return self.changes()
 
     @section("7", "The cluster is complete")
@@ -192,7 +192,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         Raises DriftFound if Marathon still counts tasks on a slave that is gone, as after the loss of a leader's host.
         """
         result = self.check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
-        if result.holds and self.mode is not Mode.PLAN and (findings := self._stranded_tasks()):
+        if result.holds and self.mode is not Mode.PLAN and (findings := self._find_stranded_tasks()):
             raise DriftFound("\n".join(item.summary for item in findings), findings.items[0].hint, result=findings)
         self._is_complete = result.holds
         return result
@@ -208,8 +208,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             Conclusion("", [f"From {self._transition.previous.file} to {self.site.file}"]).record()
         return result
 
-    def _approve(self) -> None:
-        """Before the first change, whichever section makes it: check the hosts, and ask for approval."""
+    def _prepare_once(self) -> None:
+        """Once per run, check the hosts, ask for approval, and restart stalled Marathons. Do nothing in verify mode."""
         if self._approved or self.mode is Mode.VERIFY:
             return
         change = self._transition
@@ -223,18 +223,19 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             refuse_containers(self.on(concerned.values()), role, action="change", hint=BY_HAND)
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
-            self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0, required=True)
+            self.check("the hosts answer, except the lost ones", lambda: _check_ssh(hosts), deadline=0, required=True)
             require_systemd(hosts, "change the daemons of")
             require_installable(self.on({host.name: host for role in ROLES for host in change.joining(role)}.values()))
             if change.lost:
                 self.check(CLAIM, change.losses.do_not_run, PATIENCE, required=True)
-            return list(self._requests())
+            return list(self._build_gate_requests())
 
         self.agree(plan, lambda requests: requests)
         self._approved = True
-        self._restart_stalled()
+        self._restart_stalled_marathons()
 
-    def _requests(self) -> Iterator[GateRequest]:
+    def _build_gate_requests(self) -> Iterator[GateRequest]:
+        """Yield the approval requests: for the change, for a lower quorum, and for giving up a lost registry."""
         change, table = self._transition, self._transition.table()
         yield GateRequest(MEMBERS, f"change the members of {self.site.name}", table)
         if change.previous.quorum > self.site.quorum:  # asked by chapter 2 as well, but only after masters have left
@@ -243,8 +244,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if change.losses.had_registry:
             yield change.losses.abandonment()
 
-    def _restart_stalled(self) -> None:
-        """Restart the standbys of Marathon that could not take over when a change makes its leader abdicate."""
+    def _restart_stalled_marathons(self) -> None:
+        """In apply mode, restart Marathon's stalled standbys, if this change can make its leader abdicate."""
         change = self._transition
         site = change.overlap("marathon")
         may_abdicate = change.changes("zookeeper") or change.changes("mesos_master") or change.changes("marathon")
@@ -252,7 +253,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             with part_of_a_change():  # the change of the members stalls them
                 restart_stalled(self.on(change.alive(site.having("marathon")), site))
 
-    def _leaving_masters(self) -> Members:
+    def _order_leaving_masters(self) -> Members:
         """Return the masters that leave, in order: the lost ones first, the leader last."""
         change = self._transition
         leaving = change.leaving("mesos_master")
@@ -264,7 +265,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         ordered = masters.fencing_order(ensemble, alive, masters.find_voting(site, self.on(alive), ensemble))
         return (*(host for host in leaving if host not in alive), *ordered)
 
-    def _stranded_tasks(self) -> Findings:
+    def _find_stranded_tasks(self) -> Findings:
+        """Return findings for the tasks that Marathon still counts on a slave that is gone."""
         if not self.site.having("marathon"):
             return Findings(self.site.name, ())
         with masters_of(self.site) as clients, Marathon.of(self.site) as marathon:
@@ -273,21 +275,22 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             )
         return Findings(self.site.name, tuple(findings))
 
-    def _count_voters(self, hosts: Members, needed: int) -> None:
+    def _wait_for_voters(self, hosts: Members, needed: int) -> None:
         site, names = self._transition.overlap("mesos_master"), ", ".join(host.name for host in hosts)
         self.wait_until(f"{needed} of {names} vote", lambda: masters.voters(site, self.on(hosts), needed), 180.0)
 
-    def _fence(self, host: HostParameters, later: Members) -> None:
-        """Stop a master for good, provided that the site's masters and those replaced `later` keep the quorum."""
+    def _fence_master(self, host: HostParameters, later: Members) -> None:
+        """Wait until the site's masters and those replaced `later` have a quorum, then stop a master for good."""
         change = self._transition
         address = f"{ip_of(host)}:{change.previous.on(host).mesos.master.port}"
-        self._count_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
+        self._wait_for_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
         alive, site = self.on(change.alive([host])), change.overlap("mesos_master")
         for work_dir in steps.master_work_dirs(alive).values():
             alive.apply(steps.fenced_master(site, self.hosts().record, work_dir))
         self.wait_until(f"the master on {host.name} has left", lambda: masters.has_left(self.site, address))
 
     def _start_masters(self, hosts: Members) -> None:
+        """Configure and start the masters on `hosts` as chapter 2 does, and wait until all of them vote."""
         # Chapter 2 stops the slave of a host without that role; here it must run until it is drained.
         chapter = self.include(MesosMasters, self._transition.overlap("mesos_slave"), hosts)
         chapter.set_quorum()
@@ -295,10 +298,11 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         chapter.set_flags()
         chapter.configure_syslog()
         chapter.start()
-        self._count_voters(hosts, len(hosts))
+        self._wait_for_voters(hosts, len(hosts))
 
     @part_of_a_change()  # the gates show the removal and its drain, which alters the state of the unit
     def _remove_slave(self, host: HostParameters) -> None:
+        """Drain a slave if it runs, stop and disable it, and end its maintenance. Refuses while it has tasks."""
         site = self._transition.overlap("mesos_slave")
         unit = self.on([host]).ask(Unit(SLAVE))[host.name]
         if isinstance(unit, Unknown):
@@ -310,9 +314,10 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             # A slave that runs may not have registered again yet after the restarts of the masters.
             if isinstance(unit, Found) and not unit.value.is_stopped:
                 self.wait_until(
-                    f"the leader lists {host.name}", lambda: _listed(MachineState.ask(clients.leader(), host))
+                    f"the leader lists {host.name}",
+                    lambda: _check_slave_listed(MachineState.ask(clients.leader(), host)),
                 )
-                self._drain(site, host)
+                self._drain_slave(site, host)
             else:  # executors outlive their slave
                 self.check(idle.claim, idle.probe, deadline=0, required=True)
             self.on([host]).apply(
@@ -325,14 +330,14 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 self.run_step(MaintenanceMode(host, "up"), clients)
 
 
-def _listed(machine: MachineState) -> CheckOutcome:
+def _check_slave_listed(machine: MachineState) -> CheckOutcome:
     if machine.slave is None and machine.mode != "down":
         hint = "read the log of the slave; to remove the slave without a drain, stop it and end its tasks first"
         return CheckOutcome(False, "its slave runs but is not registered", hint=hint)
     return CheckOutcome(True, f"it is {machine.mode}")
 
 
-def _answering(hosts: Hosts) -> CheckOutcome:
+def _check_ssh(hosts: Hosts) -> CheckOutcome:
     """Check that the hosts run commands over SSH."""
     for name, output in hosts.run(":", deadline=20.0).items():
         if output.error is not None:

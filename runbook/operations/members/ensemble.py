@@ -49,19 +49,19 @@ class EnsembleOperation(Operation):
     _transition: Transition
 
     def _change_ensemble(self, selected: Callable[[EnsembleStage], object]) -> None:
-        """Run the selected stages, starting with the one in progress according to the members' configuration."""
+        """Run the `selected` stages that are not complete, and retire leaving members. Sets `_transition.order`."""
         if not self._transition.stages:
             return
-        staying = self._staying_members()
+        staying = self._read_staying_members()
         order = (*self._order_joining(staying), *self._order_leaving(staying))
         self._transition = replace(self._transition, order=order)
-        reached = max(self._position(name, member.config) for name, member in staying.items())
+        reached = max(self._count_completed_stages(name, member.config) for name, member in staying.items())
         dynamic = any(member.config.dynamic_file for member in staying.values())
         # Also for the stages of a later section: the sections in between change masters and slaves.
         self._check_possible(self._transition.stages[reached:], staying, dynamic)
         if not any(map(selected, self._transition.stages)):
             return
-        leaving = self._running_members(self._transition.alive(self._transition.leaving("zookeeper")))
+        leaving = self._read_members(self._transition.alive(self._transition.leaving("zookeeper")))
         data = {
             name: steps.data_directories(self._transition.previous, name, member.config)
             for name, member in leaving.items()
@@ -71,21 +71,23 @@ class EnsembleOperation(Operation):
                 continue
             if position >= reached:
                 self.wait_until(
-                    "the earlier changes of the ensemble are complete", partial(self._has_reached, position - 1), 10.0
+                    "the earlier changes of the ensemble are complete",
+                    partial(self._check_stage_reached, position - 1),
+                    10.0,
                 )
                 self._run_stage(stage, dynamic)
             if stage.leaving and stage.leaving.name in data:
-                site, directories = self._with(stage.after), data[stage.leaving.name]
+                site, directories = self._build_site_with(stage.after), data[stage.leaving.name]
                 retired = steps.retired_member(site.on(stage.leaving), self.hosts().record, directories, self._alive)
                 self.on([stage.leaving]).apply(retired)
 
     def _order_joining(self, staying: Mapping[str, RunningMember]) -> list[str]:
-        """Return the new members, first those that the others list already, as when a removal is undone."""
+        """Return the new members' names. Those that the others already list, as after an undone removal, come first."""
         joining = self._transition.joining("zookeeper")
         return [host.name for host in sorted(joining, key=lambda host: (-_count_listings(staying, host), host.myid))]
 
     def _order_leaving(self, staying: Mapping[str, RunningMember]) -> list[str]:
-        """Return the members that leave. Those that do not serve come first: the restarts need the votes of the others.
+        """Return the leaving members' names. Those that do not serve come first: the restarts need the others' votes.
 
         A removal that has begun precedes even them, because the lists of the members must pass through its stage.
         """
@@ -93,7 +95,7 @@ class EnsembleOperation(Operation):
         leaving = change.leaving("zookeeper")
         if len(leaving) < 2:
             return [host.name for host in leaving]
-        alive = self._running_members(change.alive(leaving))
+        alive = self._read_members(change.alive(leaving))
         serving = {member.host for member in Ensemble.ask(change.overlap("zookeeper")).members if member.stats}
 
         def rank(host: HostParameters) -> tuple[int, ...]:
@@ -116,40 +118,44 @@ class EnsembleOperation(Operation):
                 stage.check_id(version)
 
     def _run_stage(self, stage: EnsembleStage, dynamic: bool) -> None:
-        if self._lost_member(stage):
+        """Start the joining member, if any, give all members the new list, and wait until the ensemble commits."""
+        if self._get_lost_member(stage):
             self.wait_until(CLAIM, self._transition.losses.do_not_run, PATIENCE)
         if stage.joining:
-            self._join(stage, stage.joining, dynamic)
+            self._start_new_member(stage, stage.joining, dynamic)
         if dynamic:
-            self._reconfigure(stage)
+            self._run_reconfig(stage)
         else:
-            self._restart(stage)
-        self.wait_until("the ensemble commits transactions", partial(commits, self._with(stage.after)))
+            self._restart_with_new_list(stage)
+        self.wait_until("the ensemble commits transactions", partial(commits, self._build_site_with(stage.after)))
 
-    def _staying_members(self) -> dict[str, RunningMember]:
+    def _read_staying_members(self) -> dict[str, RunningMember]:
         joining = self._transition.joining("zookeeper")
-        return self._running_members(tuple(host for host in self.site.having("zookeeper") if host not in joining))
+        return self._read_members(tuple(host for host in self.site.having("zookeeper") if host not in joining))
 
-    def _has_reached(self, position: int) -> CheckOutcome:
-        """Check that every member that stays has the list of this stage or a later one: none may be left out."""
-        members = self._staying_members()
-        behind = [name for name, member in members.items() if self._position(name, member.config) < position]
+    def _check_stage_reached(self, position: int) -> CheckOutcome:
+        """Check that each staying member's zoo.cfg shows at least `position` completed stages."""
+        members = self._read_staying_members()
+        behind = [
+            name for name, member in members.items() if self._count_completed_stages(name, member.config) < position
+        ]
         text = f"{', '.join(behind)}: an earlier list of members" if behind else f"{plural(position, 'change')} made"
         return CheckOutcome(not behind, text, hint="run the operation from its first section")
 
-    def _position(self, host: str, config: ZooCfg) -> int:
+    def _count_completed_stages(self, host: str, config: ZooCfg) -> int:
         """Return how many stages are complete, according to the members listed in a host's zoo.cfg."""
         stages = self._transition.stages
         for position, members in enumerate([stages[0].before, *(stage.after for stage in stages)]):
-            if self._lists(config, members):
+            if self._has_member_list(config, members):
                 return position
         raise StepFailed(
             f"{host}: zoo.cfg lists {', '.join(config.servers.values()) or 'no member'}; this matches neither file",
             "make `previous` describe the cluster as it is (runbook adopt writes such a file)",
         )
 
-    def _lists(self, config: ZooCfg, members: Members) -> bool:
-        desired = server_lines(self._with(members))
+    def _has_member_list(self, config: ZooCfg, members: Members) -> bool:
+        """Return whether a zoo.cfg lists exactly `members`, apart from servers that neither parameter file names."""
+        desired = server_lines(self._build_site_with(members))
         known = server_lines(self._transition.previous).keys() | server_lines(self.site).keys()
         # Observers that neither file names are no difference.
         same_ids = config.servers.keys() & known == desired.keys()
@@ -157,57 +163,59 @@ class EnsembleOperation(Operation):
             config.servers, desired, self.site.zookeeper.client_port, config.machine
         )
 
-    def _join(self, stage: EnsembleStage, host: HostParameters, dynamic: bool) -> None:
-        """Start a new member, and wait until it follows the leader of the others."""
-        site, member = self._with(stage.after).on(host), self._running_members((host,))[host.name]
+    def _start_new_member(self, stage: EnsembleStage, host: HostParameters, dynamic: bool) -> None:
+        """Install, configure and start a new member, and wait until it follows the leader. Refuses foreign data."""
+        site, member = self._build_site_with(stage.after).on(host), self._read_members((host,))[host.name]
         if not (member.pid and dynamic and member.config.dynamic_file):  # otherwise ZooKeeper maintains its files
             self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
             # A member that returns still has the list from before it left, but no myid.
-            if not (member.myid == str(host.myid) and self._lists(member.config, stage.after)):
+            if not (member.myid == str(host.myid) and self._has_member_list(member.config, stage.after)):
                 for directory in steps.data_directories(site, host.name, member.config):
                     steps.require_empty(self.on([host]), directory)
             if install := installation(site):
                 self.on([host]).apply(install, deadline=UPLOAD_DEADLINE)
             if dynamic:
                 self.on([host]).apply([Lines(zoo_cfg_path(site), _DYNAMIC)])
-            daemon = with_unit(site, self._service(site, stage))
+            daemon = with_unit(site, self._build_service_step(site, stage))
             self.on([host]).apply([*identity(site, host), *settings(site, host), *daemon])
-        self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
+        self.wait_until(f"{host.name} serves", lambda: _check_serves(site, host))
 
-    def _restart(self, stage: EnsembleStage) -> None:
+    def _restart_with_new_list(self, stage: EnsembleStage) -> None:
         """Write the new list to each member that stays and restart it, the leader last."""
-        site = self._with(stage.after)
-        longer = site if stage.joining else self._with(stage.before)
+        site = self._build_site_with(stage.after)
+        longer = site if stage.joining else self._build_site_with(stage.before)
         if stage.leaving and not stage.joining and self.mode is Mode.APPLY:
             with part_of_a_change():  # a plan cannot know who will lead by now
                 self._resume_hand_over(longer, stage, stage.leaving)
                 self._hand_over(longer, stage.leaving)
 
         def member_steps(host: HostParameters) -> list[Step]:
-            return [*settings(site, host, former=stage.leaving), self._service(site.on(host), stage)]
+            return [*settings(site, host, former=stage.leaving), self._build_service_step(site.on(host), stage)]
 
         self.on(self._transition.alive(stage.staying)).rolling(
             member_steps,
-            before=lambda host: _can_spare(self._ensemble(longer), host),
-            until=lambda host: _serves(site, host),
-            order=lambda hosts: self._ensemble(longer).order(hosts),
+            before=lambda host: _check_can_spare(self._ask_ensemble(longer), host),
+            until=lambda host: _check_serves(site, host),
+            order=lambda hosts: self._ask_ensemble(longer).order(hosts),
             patience=120.0,
         )
 
     def _resume_hand_over(self, site: Site, stage: EnsembleStage, host: HostParameters) -> None:
         """Start a leaving member that an interrupted `_hand_over` left stopped, if the quorum needs it."""
-        if self._lost_member(stage):
+        if self._get_lost_member(stage):
             return
-        members = self._running_members((host, *self._transition.alive(stage.staying)))
-        if members.pop(host.name).pid or not all(self._lists(other.config, stage.before) for other in members.values()):
+        members = self._read_members((host, *self._transition.alive(stage.staying)))
+        if members.pop(host.name).pid or not all(
+            self._has_member_list(other.config, stage.before) for other in members.values()
+        ):
             return
-        ensemble = self._ensemble(site)
-        if not all(_can_spare(ensemble, other).holds for other in stage.staying):
+        ensemble = self._ask_ensemble(site)
+        if not all(_check_can_spare(ensemble, other).holds for other in stage.staying):
             self.on([host]).apply([service(site.on(host), hosts=self._alive)])
-            self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
+            self.wait_until(f"{host.name} serves", lambda: _check_serves(site, host))
 
     def _hand_over(self, site: Site, host: HostParameters) -> None:
-        """Make a leaving member a follower: a member does not follow a leader that is missing in its list."""
+        """If a leaving member leads, stop it until another leads, then start it. Members follow no unlisted leader."""
         self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
         if Ensemble.ask(site)[host.name].mode != "leader":
             return
@@ -217,34 +225,34 @@ class EnsembleOperation(Operation):
             self.wait_until("another member leads", lambda: Ensemble.ask(site).led())
         finally:
             self.on([host]).apply([running])
-        self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
+        self.wait_until(f"{host.name} serves", lambda: _check_serves(site, host))
 
-    def _reconfigure(self, stage: EnsembleStage) -> None:
-        """Commit the new list. The leader refuses it unless a quorum of the new list is in sync."""
-        site, host = self._with(stage.after), stage.joining or stage.leaving
+    def _run_reconfig(self, stage: EnsembleStage) -> None:
+        """Commit the new list with `reconfig`, and wait for a leader. A quorum of that list must be in sync."""
+        site, host = self._build_site_with(stage.after), stage.joining or stage.leaving
         assert host is not None
         key = f"server.{host.myid}"
         self.run_step(Reconfiguration(key, server_lines(site).get(key, ""), site.zookeeper.client_port), site)
         self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
 
-    def _service(self, site: Site, stage: EnsembleStage) -> MemberService:
-        return service(site, hosts=self._alive, former=self._lost_member(stage))
+    def _build_service_step(self, site: Site, stage: EnsembleStage) -> MemberService:
+        return service(site, hosts=self._alive, former=self._get_lost_member(stage))
 
-    def _lost_member(self, stage: EnsembleStage) -> HostParameters | None:
+    def _get_lost_member(self, stage: EnsembleStage) -> HostParameters | None:
         return stage.leaving if stage.leaving and stage.leaving.name in self._transition.lost else None
 
-    def _ensemble(self, site: Site) -> Ensemble:
-        """Ask the members, and look for the process of each over SSH: one that does not answer may still vote."""
+    def _ask_ensemble(self, site: Site) -> Ensemble:
+        """Return the ensemble's state, with each member's process read over SSH: a silent member may still vote."""
         return ensemble_of(site, running_members(site, self._alive))
 
     @property
     def _alive(self) -> Hosts:
         return self.on(self._transition.alive(self.hosts()))
 
-    def _with(self, members: Members) -> Site:
+    def _build_site_with(self, members: Members) -> Site:
         return self._transition.with_role("zookeeper", members)
 
-    def _running_members(self, hosts: Members) -> dict[str, RunningMember]:
+    def _read_members(self, hosts: Members) -> dict[str, RunningMember]:
         site = self._transition.overlap("zookeeper")
         return self.on(hosts).examine_checked(lambda host: RunningMember.read(site, host))
 
@@ -265,8 +273,8 @@ def _count_listings(members: Mapping[str, RunningMember], host: HostParameters) 
     return sum(f"server.{host.myid}" in member.config.servers for member in members.values())
 
 
-def _can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:
-    """Like `Ensemble.can_spare`, but while the ensemble has no leader, only a member known to be stopped is spared.
+def _check_can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:
+    """Check that the ensemble can spare a member. While it has no leader, only a stopped member can be spared.
 
     The ensemble had a quorum before this operation, so no leader means that an election is in progress.
     """
@@ -274,7 +282,7 @@ def _can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:
     return ensemble.can_spare(host.name) if ensemble.leaders or stopped else ensemble.led()
 
 
-def _serves(site: Site, host: HostParameters) -> CheckOutcome:
+def _check_serves(site: Site, host: HostParameters) -> CheckOutcome:
     ensemble = Ensemble.ask(site)
     if ensemble[host.name].stats is not None:
         return ensemble.led()

@@ -53,7 +53,7 @@ def retired_member(
     `directories` are its `data_directories`; by default it has only that of the snapshots.
     """
     stopped = replace(zookeeper.service(site, hosts=hosts), running=False)
-    set_aside = (_set_aside(directory, record) for directory in directories or [zookeeper_data(site)])
+    set_aside = (_build_set_aside_step(directory, record) for directory in directories or [zookeeper_data(site)])
     disabled = (boot.disabled(),) if site.zookeeper.start_at_boot else ()
     return stopped, *disabled, Absent(zookeeper.myid_path(site)), *set_aside
 
@@ -64,7 +64,11 @@ def fenced_master(site: Site, record: str, work_dir: str = "") -> tuple[Step, ..
     It stops only if the other masters on the hosts of `site` keep their quorum. `work_dir`: the one that it uses.
     """
     stopped = Service(MASTER, running=False, enabled=False, has_guards=True, guard=partial(before_stop_of_master, site))
-    return stopped, Absent(QUORUM_FILE), _set_aside(replicated_log(work_dir or site.mesos.master.work_dir), record)
+    return (
+        stopped,
+        Absent(QUORUM_FILE),
+        _build_set_aside_step(replicated_log(work_dir or site.mesos.master.work_dir), record),
+    )
 
 
 def master_work_dirs(hosts: Hosts) -> dict[str, str]:
@@ -79,7 +83,7 @@ def master_work_dirs(hosts: Hosts) -> dict[str, str]:
     return paths
 
 
-def _set_aside(path: str, record: str) -> Step:
+def _build_set_aside_step(path: str, record: str) -> Step:
     return Command(f"set {path} aside", f"[ ! -e {quote(path)} ]", f"mv -T {quote(path)} {quote(f'{path}.{record}')}")
 
 

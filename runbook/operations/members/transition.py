@@ -97,7 +97,7 @@ class Transition:
         previous = previous_site(site, previous_file)
         with Validation() as validation:
             transition = cls(previous, site, LostHosts.named(validation, previous, site, lost).names)
-            for message, hint in (*transition._unrelated(), *transition._unsafe()):
+            for message, hint in (*transition._find_unrelated_changes(), *transition._find_unsafe_changes()):
                 validation.refuse("previous", message, hint)
         return transition
 
@@ -108,11 +108,11 @@ class Transition:
 
     def joining(self, role: Role) -> Members:
         """Return the hosts that get a role."""
-        return _without(self.site.having(role), self.previous.having(role))
+        return _subtract_hosts(self.site.having(role), self.previous.having(role))
 
     def leaving(self, role: Role) -> Members:
         """Return the hosts that lose a role, the lost ones first: removing them costs no redundancy."""
-        hosts = _without(self.previous.having(role), self.site.having(role))
+        hosts = _subtract_hosts(self.previous.having(role), self.site.having(role))
         return tuple(sorted(hosts, key=lambda host: host.name not in self.lost))
 
     def changes(self, role: Role) -> bool:
@@ -174,13 +174,15 @@ class Transition:
         for role, (join, leave) in _ACTIONS.items():
             rows += [(host.name, role, f"joins: {join}") for host in self.joining(role)]
             for host in self.leaving(role):
-                action = self._loss(host, role) if host.name in self.lost else leave
+                action = self._describe_loss(host, role) if host.name in self.lost else leave
                 rows.append((host.name, role, f"leaves: {action}"))
-            if reason := self._restart_reason(role):
-                rows += [(host.name, role, reason) for host in _without(self.site.having(role), self.joining(role))]
+            if reason := self._describe_restart(role):
+                rows += [
+                    (host.name, role, reason) for host in _subtract_hosts(self.site.having(role), self.joining(role))
+                ]
         return rows
 
-    def _loss(self, host: HostParameters, role: Role) -> str:
+    def _describe_loss(self, host: HostParameters, role: Role) -> str:
         text = "not contacted; it must never run again"
         if role == "mesos_slave" and self._runs_mysql and data_host(self.previous).name == host.name:
             return f"{text}; the data of MySQL in {self.previous.mysql.volume or 'its container'} is lost with it"
@@ -191,7 +193,8 @@ class Transition:
         sites = self.previous, self.site
         return all(site.having("mesos_slave") and site.mysql.image in site.images for site in sites)
 
-    def _restart_reason(self, role: Role) -> str:
+    def _describe_restart(self, role: Role) -> str:
+        """Return why the hosts that keep a role restart its daemon; empty if they do not."""
         if role == "mesos_master" and self.previous.quorum != self.site.quorum:
             return f"restarts with quorum {self.site.quorum}; {LEADERLESS}"
         if role in ("docker", *REGISTRY_ROLES) or not self.changes("zookeeper"):
@@ -201,27 +204,27 @@ class Transition:
         reason = "restarts with the new address of ZooKeeper"
         return f"{reason}; {LEADERLESS}" if role == "mesos_master" else reason
 
-    def _unrelated(self) -> Iterator[tuple[str, str]]:
+    def _find_unrelated_changes(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint for each difference between the files other than a change of members."""
         separately = "make this the same in both files; change it separately, with a rollout"
         counts = {"allow_even": True, "master": {"allow_even"}}
         for name in ("zookeeper", "mesos", "marathon", "syslog"):
             if self.previous.value(name).model_dump(exclude=counts) != self.site.value(name).model_dump(exclude=counts):
                 yield f"the files differ in the section {name}", separately
-        if any(self.changes(role) and not self._only_lost_leave(role) for role in REGISTRY_ROLES):
+        if any(self.changes(role) and not self._is_left_only_by_lost_hosts(role) for role in REGISTRY_ROLES):
             yield "the host of the registry or of its web UI differs", "move it first, with the operation move_registry"
         elif not self.actions():
             yield "both files give the same roles to the same hosts", "edit the hosts in the site's file first"
         for role in ("zookeeper", "mesos_master", "mesos_slave", "marathon"):
             if bool(self.previous.having(role)) != bool(self.site.having(role)):
                 yield f"only one of the files has hosts with the role {role}", separately
-        for setting in self._changed_host_settings():
+        for setting in self._list_changed_host_settings():
             yield f"the files differ in {setting}", separately
         if self._runs_mysql:
-            yield from self._move_of_mysql()
+            yield from self._find_mysql_move()
 
-    def _changed_host_settings(self) -> Iterator[str]:
-        """Name each setting of its own that a host has in both files, with different values."""
+    def _list_changed_host_settings(self) -> Iterator[str]:
+        """Yield the name of each host-specific setting that differs between the two files."""
         for old in self.previous.having("mesos_slave"):
             if any(new.name == old.name and new.slave != old.slave for new in self.site.having("mesos_slave")):
                 yield f"the resources or attributes of {old.name}"
@@ -234,25 +237,26 @@ class Transition:
                 if is_used and is_own and self.site.on(new).value(name) != self.previous.on(new).value(name):
                     yield f"{name} of {new.name}"
 
-    def _move_of_mysql(self) -> Iterator[tuple[str, str]]:
+    def _find_mysql_move(self) -> Iterator[tuple[str, str]]:
         old, new = data_host(self.previous), data_host(self.site)
         if old.name != new.name and old.name not in self.lost:
             message = f"MySQL would move from {old.name} to {new.name} without its data"
             data = self.site.mysql.volume or "its data"
             yield message, f"set mysql.host to {old.name}; or copy {data} and run chapter 6 first"
 
-    def _only_lost_leave(self, role: Role) -> bool:
+    def _is_left_only_by_lost_hosts(self, role: Role) -> bool:
         return bool(self.leaving(role)) and not self.alive(self.leaving(role))
 
-    def _unsafe(self) -> Iterator[tuple[str, str]]:
+    def _find_unsafe_changes(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint for each change that would lose a quorum or corrupt its data."""
-        yield from self._unsafe_ids()
+        yield from self._find_unsafe_ids()
         if self.changes("zookeeper"):
-            yield from self._unsafe_ensemble()
-        yield from self._outdated_as_found()
-        yield from self._unsafe_masters()
+            yield from self._find_unsafe_ensemble_changes()
+        yield from self._find_outdated_as_found()
+        yield from self._find_unsafe_master_changes()
 
-    def _unsafe_ids(self) -> Iterator[tuple[str, str]]:
+    def _find_unsafe_ids(self) -> Iterator[tuple[str, str]]:
+        """Yield message and hint if a member's myid or vote would change, or a new member would take a myid in use."""
         for before, after in product(self.previous.having("zookeeper"), self.site.having("zookeeper")):
             has_same_identity = (before.myid, before.observer) == (after.myid, after.observer)
             takes_id = before.myid == after.myid and after in self.joining("zookeeper")
@@ -263,7 +267,7 @@ class Transition:
                 message = f"{after.name} would take myid {after.myid} while {before.name} still has it"
                 yield message, f"give {after.name} a myid above all others"
 
-    def _unsafe_ensemble(self) -> Iterator[tuple[str, str]]:
+    def _find_unsafe_ensemble_changes(self) -> Iterator[tuple[str, str]]:
         voters_before = sum(not host.observer for host in self.previous.having("zookeeper"))
         voters_after = sum(not host.observer for host in self.site.having("zookeeper"))
         if min(voters_before, voters_after) < 3:
@@ -271,14 +275,15 @@ class Transition:
         if self.joining("zookeeper") == self.site.having("zookeeper"):
             yield "no member of ZooKeeper stays", "replace the members in two runs"
 
-    def _outdated_as_found(self) -> Iterator[tuple[str, str]]:
+    def _find_outdated_as_found(self) -> Iterator[tuple[str, str]]:
         for role, entries in _FOLLOW_THE_MEMBERS.items():
             kept = [name for name in entries if any(self.site.as_found.get(name, {}).values())]
             if kept and self.changes(role):
                 message = f"as_found keeps {', '.join(kept)}, which must follow the hosts with the role {role}"
                 yield message, "remove that from both files, and apply the previous one first"
 
-    def _unsafe_masters(self) -> Iterator[tuple[str, str]]:
+    def _find_unsafe_master_changes(self) -> Iterator[tuple[str, str]]:
+        """Yield message and hint if masters are replaced while their number changes, or the quorum change is unsafe."""
         joining = len(self.joining("mesos_master"))
         leaving = len(self.leaving("mesos_master"))
         if joining and leaving and joining != leaving:
@@ -308,6 +313,6 @@ _ACTIONS: dict[Role, tuple[str, str]] = {
 """What happens to a host that gets each role, and to one that loses it."""
 
 
-def _without(hosts: Members, others: Members) -> Members:
+def _subtract_hosts(hosts: Members, others: Members) -> Members:
     names = {host.name for host in others}
     return tuple(host for host in hosts if host.name not in names)

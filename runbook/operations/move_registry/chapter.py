@@ -1,4 +1,4 @@
-"""The methods of the notebook `move_registry`."""
+"""Move the registry to another host: the sections of the notebook `move_registry`."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class MoveRegistry(Operation):
     arguments: Arguments
 
     def configure(self, *values: object, **given: object) -> None:
-        """Also refuse two files that do not describe a move of the registry."""
+        """Set the arguments, and load the previous site. Raises ParameterError unless the files describe a move."""
         super().configure(*values, **given)
         previous = self.arguments.previous
         self._previous = previous_site(self.site, previous)
@@ -147,7 +147,9 @@ class MoveRegistry(Operation):
         self._require_copy()
         registry = self.include(RegistryChapter, self.site, self.site.hosts)
         if self._lost.had_registry:  # a restart of Docker ends tasks, whose replacements may need their image
-            self._refuse_missing({app: image for app, _, image in self._app_images() if not self._provide(image)})
+            self._refuse_missing(
+                {app: image for app, _, image in self._list_app_images() if not self._ensure_image(image)}
+            )
             registry.configure_trust()
         registry.check_docker_access()
         if self.site.having("registry_web"):
@@ -168,7 +170,7 @@ class MoveRegistry(Operation):
             return self.changes()
         self._require_copy()
         if not self._lost.had_registry:
-            unused = Precondition("the former registry is no longer needed", self._is_unused, patience=0.0)
+            unused = Precondition("the former registry is no longer needed", self._check_former_unused, patience=0.0)
             self.wait_until(unused.claim, unused.probe, unused.patience)  # also before the gate, to spare the question
             self._former.apply([retired_container(self._previous.registry.container, (unused,))])
         spared = {host.name for host in self.site.having("registry_web")} | self._lost.names
@@ -177,18 +179,18 @@ class MoveRegistry(Operation):
         return self.changes()
 
     def _copy_tags(self) -> None:
-        """Copy the tags. Both gates are asked while the former registry still accepts pushes."""
+        """Ask for approval, make the former registry read-only, copy its tags, and write `MOVED` on its host."""
         with Registry.of(self._previous) as source, Registry.of(self.site) as target:
 
             def plan() -> tuple[bool, list[str], Conflicts]:
                 writable = not self._is_read_only()
                 foreign = require_desired_container(self._former) if writable else []
-                return writable, foreign, conflicts(self._former_tags(source), self._new_tags(target))
+                return writable, foreign, conflicts(self._list_former_tags(source), self._list_new_tags(target))
 
             def requests(planned: tuple[bool, list[str], Conflicts]) -> Iterator[GateRequest]:
                 writable, foreign, overwritten = planned
                 if writable:
-                    yield self._freezing(foreign)
+                    yield self._build_move_request(foreign)
                 if overwritten:
                     yield overwriting(overwritten, source)
 
@@ -197,10 +199,10 @@ class MoveRegistry(Operation):
                 self._former.apply([Absent(MOVED), Absent(ABANDONED)])
             self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
             self.wait_until("the former registry answers", lambda: checks.answers(self._previous, None))
-            self.run_step(CopiedTags(source, self._former_tags(source), overwritten), target)
+            self.run_step(CopiedTags(source, self._list_former_tags(source), overwritten), target)
         self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
 
-    def _freezing(self, foreign: list[str]) -> GateRequest:
+    def _build_move_request(self, foreign: list[str]) -> GateRequest:
         old, new = self._previous.registry_address, self.site.registry_address
         row = {"host": self._former.members[0].name, "consequence": "the registry restarts, and stays read-only"}
         question = f"refuse pushes to {old} from now on, and copy its tags to {new}"
@@ -208,11 +210,11 @@ class MoveRegistry(Operation):
             question += f"; these settings are not copied: {', '.join(foreign)}"
         return GateRequest(MOVE, question, pd.DataFrame([row]))
 
-    def _former_tags(self, source: Registry) -> Tags:
+    def _list_former_tags(self, source: Registry) -> Tags:
         used = [ImageName.parse(image) for image in images_from(self.site, self._previous).values()]
         return all_tags(source, StorageDirectory(self._former), used)
 
-    def _new_tags(self, target: Registry) -> Tags:
+    def _list_new_tags(self, target: Registry) -> Tags:
         """Return the tags of the new registry; none if it does not run yet, as in a plan."""
         try:
             return tags_of(target)
@@ -222,6 +224,8 @@ class MoveRegistry(Operation):
             return {}
 
     def _abandon_images(self) -> None:
+        """Check that the lost hosts are down, ask to give up the images, and write `ABANDONED` on the new host."""
+
         def plan() -> GateRequest:
             self.check(CLAIM, self._lost.do_not_run, PATIENCE, required=True)
             return self._lost.abandonment()
@@ -232,14 +236,14 @@ class MoveRegistry(Operation):
     def _move_apps(self) -> None:
         """Give the new address to each app whose image the new registry has. Raises StepFailed for the others."""
         missing = {}
-        for app, former, image in self._app_images():
-            if self._provide(image):
+        for app, former, image in self._list_app_images():
+            if self._ensure_image(image):
                 AppImage(self.site, app, image, former).run(self.mode, self.hosts().approval)
             else:
                 missing[app] = image
         self._refuse_missing(missing)
 
-    def _app_images(self) -> Iterator[tuple[str, str, str]]:
+    def _list_app_images(self) -> Iterator[tuple[str, str, str]]:
         """Yield each app that uses the former registry, with its image there and in the new one."""
         for app, former in images_from(self.site, self._previous).items():
             yield app, former, f"{self.site.registry_address}/{former.removeprefix(self._prefix)}"
@@ -252,8 +256,10 @@ class MoveRegistry(Operation):
                 "push these images there, or give the apps other images; then run this again",
             )
 
-    def _provide(self, image: str) -> bool:
-        """Return whether the new registry has an image, or in a plan will have it. Copy it if it is pinned."""
+    def _ensure_image(self, image: str) -> bool:
+        """Return whether the new registry has an image, or in a plan will. Copy a missing image that is named by
+        digest.
+        """
         try:
             if has_image(self.site, image).holds:
                 return True
@@ -270,7 +276,7 @@ class MoveRegistry(Operation):
                 self.run_step(CopiedImage(source, name), target)
         return name.is_pinned or (self.mode is not Mode.APPLY and not self._is_copied())
 
-    def _is_unused(self) -> CheckOutcome:
+    def _check_former_unused(self) -> CheckOutcome:
         if not self._is_copied():
             return CheckOutcome(False, "it accepts pushes again", hint="run section 2 first")
         if apps := images_from(self.site, self._previous):
@@ -293,7 +299,7 @@ class MoveRegistry(Operation):
         return steps.READ_ONLY in report.environment
 
     def _is_copied(self) -> bool:
-        """Return whether the new registry has all that it can get from the former one."""
+        """Return whether the copy of the tags has finished or, for a lost registry, their loss was approved."""
         if self._lost.had_registry:
             (address,) = self._new.read(ABANDONED).values()
             return address.strip() == self._previous.registry_address

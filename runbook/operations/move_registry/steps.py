@@ -43,7 +43,7 @@ Conflicts = Mapping[str, tuple[str, str]]
 
 
 def tags_of(registry: Registry, expected: Collection[str] = ()) -> Tags:
-    """Return the tags of the repositories in the catalog, and in the `expected` names of tags.
+    """Return the digest of each tag in the catalog's repositories, and in those of the `expected` tags.
 
     Raises ServiceError, also for a tag whose manifest is lost.
     """
@@ -57,7 +57,7 @@ def tags_of(registry: Registry, expected: Collection[str] = ()) -> Tags:
 
 
 def all_tags(registry: Registry, directory: StorageDirectory, expected: Collection[ImageName]) -> Tags:
-    """Like `tags_of`, with the repositories that only the directory or the `expected` images reveal.
+    """Return the digest of each tag, also in repositories that only the directory or the `expected` images reveal.
 
     Raises ServiceError, and StepFailed if there may be further tags.
     """

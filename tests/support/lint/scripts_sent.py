@@ -426,7 +426,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
         "services.overview.rules.clocks.clock_offset": lambda: timed(":"),
         "services.overview.host_report.ask": lambda: timed(":"),
-        "operations.members.chapter._answering": lambda: ":",
+        "operations.members.chapter._check_ssh": lambda: ":",
         "operations.drills.faults.InjectedFault.undo": ask(
             lambda hosts: faults.frozen(site, DRILLS["host"]).undo(hosts, host.name, "record")
         ),

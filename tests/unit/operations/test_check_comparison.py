@@ -35,7 +35,7 @@ def check(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> NightlyCh
     (working_directory / "site.yml").write_text(SITE)
     monkeypatch.setattr(chapter, "measured", lambda _: {"time": 0, "hosts": {}})
     monkeypatch.setattr(chapter.access, "findings", lambda _: [])
-    monkeypatch.setattr(chapter.ClusterCheck, "_record_docker", lambda *_: None)
+    monkeypatch.setattr(chapter.ClusterCheck, "_record_docker_versions", lambda *_: None)
     return NightlyCheck(working_directory / "site.yml", monkeypatch)
 
 

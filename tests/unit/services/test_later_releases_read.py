@@ -109,7 +109,7 @@ def test_a_slave_that_comes_back_deactivated_is_reactivated(monkeypatch: pytest.
 
     cluster.endpoint.request = post
     monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: cluster.slaves.setdefault("node3", away | drained))
-    ReturnSlaves.included(Hosts.of(SITE, mode=Mode.APPLY))._return(SITE.hosts[2])
+    ReturnSlaves.included(Hosts.of(SITE, mode=Mode.APPLY))._return_slave(SITE.hosts[2])
     assert cluster.requests == ["REACTIVATE_AGENT"]
 
 

@@ -16,7 +16,7 @@ from runbook.facts.containers import InspectedContainer
 from runbook.facts.files import RealPath
 from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.findings import Finding
-from runbook.operations.adopt.adoption import _unanswered, accepted
+from runbook.operations.adopt.adoption import _report_unread_parts, accepted
 from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
 from runbook.operations.adopt.differences import findings_of
 from runbook.operations.adopt.discovery import Access, unique_names
@@ -413,7 +413,9 @@ def test_the_home_of_zookeeper_may_be_above_its_configuration() -> None:
 
 
 def test_containers_that_cannot_be_read_are_named() -> None:
-    (finding,) = _unanswered(discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), MarathonWorkload())
+    (finding,) = _report_unread_parts(
+        discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), MarathonWorkload()
+    )
     assert (finding.subject, finding.cause) == ("198.51.100.11", "the containers could not be read")
     assert HUNG.cause in finding.evidence
 

@@ -165,7 +165,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
         cluster[host.name].given[FileDigest] = None  # no host has kept the RPM file
     names = {host.address.replace(".", "-"): host.name for host in SITE.hosts}
     on_models(monkeypatch, lambda name: cluster.hosts[names.get(name, name)])
-    monkeypatch.setattr(reports, "_ask", cluster.ask)
+    monkeypatch.setattr(reports, "_ask_daemon", cluster.ask)
     monkeypatch.setattr(listing, "Masters", lambda _: nullcontext(SimpleNamespace(cluster=cluster.state)))
     for module in (listing, marathon_checks):
         monkeypatch.setattr(module, "session_of", cluster.session)
@@ -301,7 +301,9 @@ def test_ports_of_containers_are_those_on_the_host(cluster: Cluster) -> None:
             settings |= {"NetworkMode": "default", "PortBindings": bindings}
     asked: set[tuple[str, int]] = set()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(reports, "_ask", lambda _, role, address, port: asked.add((role, port)) or DaemonAnswer("1.1.1"))
+        patch.setattr(
+            reports, "_ask_daemon", lambda _, role, address, port: asked.add((role, port)) or DaemonAnswer("1.1.1")
+        )
         site = cluster.adopt().site
     assert (site.zookeeper.client_port, site.mesos.master.port, site.marathon.http_port) == (12181, 15050, 18280)
     assert asked == {("zookeeper", 12181), ("mesos_master", 15050), ("mesos_slave", 5051), ("marathon", 18280)}
@@ -311,7 +313,7 @@ def test_a_stopped_container_is_not_offered_an_installation(cluster: Cluster) ->
     cluster.hosts = {f"node{myid}": in_containers(ip, myid) for myid, ip in enumerate(IPS, start=1)}
     stop_container(cluster["node2"], "marathon")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(reports, "_ask", lambda *_: cluster.silent.add("down") or cluster.require("down"))
+        patch.setattr(reports, "_ask_daemon", lambda *_: cluster.silent.add("down") or cluster.require("down"))
         result = cluster.adopt()
     assert (level(result, "marathon", "node2"), cluster.skipped["marathon"]) == (SupportLevel.READ, list(cluster.hosts))
     assert row(result, "marathon", "node2").started_by == "container marathon, in which it is down"
@@ -492,7 +494,7 @@ def test_a_protected_cluster_is_written_without_its_secrets(cluster: Cluster, mo
         return cluster.ask(site, role, address, port)
 
     monkeypatch.delenv("RUNBOOK_MARATHON_CREDENTIALS", raising=False)
-    monkeypatch.setattr(reports, "_ask", ask)
+    monkeypatch.setattr(reports, "_ask_daemon", ask)
     edited(cluster, {"all": {"/etc/marathon/conf/http_credentials": "admin:hunter22"}})
     cluster.silent = {"marathon"}
     result = cluster.adopt()

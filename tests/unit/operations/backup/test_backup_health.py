@@ -176,7 +176,7 @@ def test_the_daily_check_gives_the_age_of_each_part(store: Store) -> None:
 def test_the_daily_check_advises_no_rerun_that_discards_rows(store: Store, change, ended, evidence, hint) -> None:
     parts = {"database": ("shop.orders",)}
     RestoreAttempt("test", "NAME", datetime.now(UTC), parts, (), ended, {"table shop.orders": change}).keep(store)
-    [finding] = backups._unfinished(store, "test")
+    [finding] = backups._report_unfinished_restores(store, "test")
     assert finding.evidence.endswith(f"database: {evidence}")
     assert hint in finding.hint
     assert all("discard" in advice for advice in finding.hint.split("; ") if "runbook restore" in advice)

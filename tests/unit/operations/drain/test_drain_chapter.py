@@ -68,7 +68,7 @@ def operation(*gates: str, mode: Mode = Mode.APPLY, meanwhile: Callable[[], obje
 
 
 def drain(*gates: str, **options: Any) -> None:
-    operation(*gates, **options)._drain(SITE, NODE3)
+    operation(*gates, **options)._drain_slave(SITE, NODE3)
 
 
 def gates(journal: Journal, kind: str = "gate") -> list[tuple[str, str]]:
@@ -153,7 +153,7 @@ def test_app_that_someone_scales_during_the_drain_keeps_its_size(cluster: FakeSl
     assert len(cluster.tasks("/web")) == 10
 
 
-@pytest.mark.parametrize("action", ["_maintain", "_return"])
+@pytest.mark.parametrize("action", ["_run_maintenance_command", "_return_slave"])
 def test_host_is_left_alone_while_its_command_runs(cluster: FakeSlaves, action: str) -> None:
     drain()
     resumed, requests = operation(), list(cluster.requests)
@@ -168,14 +168,14 @@ def test_no_command_starts_while_that_of_another_host_runs(cluster: FakeSlaves) 
     resumed = operation()
     resumed.configure(hosts="node3", command="true")
     with command_lock(SITE, SITE.hosts[0]), pytest.raises(LockHeld, match="node1: the maintenance command"):
-        resumed._maintain(NODE3)
+        resumed._run_maintenance_command(NODE3)
 
 
 def test_return_asks_before_a_start_that_ends_executors(monkeypatch: pytest.MonkeyPatch) -> None:
     removed, applied = Forecast("node3", "S-node3", tasks=None, executors=("db.1",)), list[Any]()
     monkeypatch.setattr(chapter, "forecasts", lambda site, hosts: {"node3": removed})
     monkeypatch.setattr(Hosts, "apply", lambda hosts, steps: applied.extend(steps(NODE3) if callable(steps) else steps))
-    operation(mode=Mode.PLAN)._return(NODE3)
+    operation(mode=Mode.PLAN)._return_slave(NODE3)
     assert (applied[0].gate, applied[0].gates_start) == ("interrupt-tasks", True)
     assert "db.1" in applied[0].consequence
     assert started_slave(replace(removed, executors=())).gate is None
@@ -199,7 +199,7 @@ def test_drain_does_not_build_on_the_surplus_of_another(cluster: FakeSlaves, mon
     monkeypatch.setattr(Hosts, "read", lambda hosts, path: {h.name: cluster.file * (h == NODE3) for h in hosts})
     del cluster.requests[:]
     with pytest.raises(CheckFailed, match="the unfinished drain of node3 has left /web scaled up"):
-        operation()._drain(SITE, SITE.hosts[0])
+        operation()._drain_slave(SITE, SITE.hosts[0])
     assert cluster.requests == []
 
 
@@ -213,7 +213,7 @@ def test_second_drain_removes_the_surplus_behind_its_gate(cluster: FakeSlaves) -
     assert cluster.hosts_of("/web") == ["node1", "node1"]
 
 
-@pytest.mark.parametrize("undo", ["_drain", "_return"])
+@pytest.mark.parametrize("undo", ["_drain_slave", "_return_slave"])
 @pytest.mark.parametrize(
     ("file", "size"),
     [
@@ -227,7 +227,7 @@ def test_second_drain_removes_the_surplus_behind_its_gate(cluster: FakeSlaves) -
 def test_outdated_file_changes_no_size(cluster: FakeSlaves, file: Any, size: int, undo: str) -> None:
     cluster.file = json.dumps(file)
     cluster.resize("/web", size)
-    getattr(operation("drain-slave"), undo)(*([SITE] if undo == "_drain" else []), NODE3)
+    getattr(operation("drain-slave"), undo)(*([SITE] if undo == "_drain_slave" else []), NODE3)
     assert (len(cluster.tasks("/web")), cluster.file) == (size, "")
 
 
@@ -235,8 +235,8 @@ def test_file_of_an_earlier_release_scales_back_behind_the_gate(cluster: FakeSla
     cluster.file = '{"/web": 2}\n'
     cluster.resize("/web", 3)
     with pytest.raises(GateRefused, match="'change-app'"):
-        operation("drain-slave")._return(NODE3)
-    operation("change-app")._return(NODE3)
+        operation("drain-slave")._return_slave(NODE3)
+    operation("change-app")._return_slave(NODE3)
     assert cluster.hosts_of("/web") == ["node1", "node3"]
 
 
@@ -352,13 +352,13 @@ def test_command_has_its_own_preconditions(
     maintenance.configure(hosts="node3", command="true")
     journal.clear()
     with pytest.raises(CheckFailed):
-        maintenance._maintain(NODE3)
+        maintenance._run_maintenance_command(NODE3)
     assert {event["event"] for event in journal} == {"check"}
 
 
 def test_a_slave_has_not_returned_until_its_tasks_have_a_result_of_their_health_checks(cluster: FakeSlaves) -> None:
     cluster.deploy("/db", "node3", healthChecks=[{"protocol": "TCP"}])
-    outcome = chapter._accepts_tasks(SITE, NODE3)
+    outcome = chapter._check_accepts_tasks(SITE, NODE3)
     assert (outcome.holds, outcome.text) == (False, "/db: not started yet")
     cluster.tasks("/db")[0]["healthCheckResults"] = [{"alive": True}]
-    assert chapter._accepts_tasks(SITE, NODE3).holds
+    assert chapter._check_accepts_tasks(SITE, NODE3).holds

@@ -37,7 +37,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     """A healthy cluster, in which `/db` writes to a directory of node3. Checks are evaluated once."""
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
     monkeypatch.setattr(ClusterSnapshot, "ask", lambda site: BEFORE)
-    monkeypatch.setattr(chapter, "_health", lambda site: CheckOutcome(True, "healthy"))
+    monkeypatch.setattr(chapter, "_check_health", lambda site: CheckOutcome(True, "healthy"))
     monkeypatch.setattr(stalls, "is_stalled", lambda host: False)
     cluster = FakeSlaves(monkeypatch)
     cluster.deploy("/db", "node3", container={"volumes": [{"hostPath": "/srv/db", "mode": "RW"}]})
@@ -70,7 +70,7 @@ def test_refused_drill_is_skipped_and_its_gate_is_the_one_of_the_plan(journal: J
 
 
 def test_the_plan_of_a_drill_fails_on_a_cluster_that_is_not_healthy(journal: Journal, monkeypatch) -> None:
-    monkeypatch.setattr(chapter, "_health", lambda site: CheckOutcome(False, "no master leads"))
+    monkeypatch.setattr(chapter, "_check_health", lambda site: CheckOutcome(False, "no master leads"))
     drill(Mode.PLAN).run()
     assert outcomes.of_section([event for event in journal if event["event"] == "check"], Mode.PLAN) == "failed"
 
@@ -101,17 +101,17 @@ def test_reaction_is_not_evaluated_without_a_fault(journal: Journal, mode: Mode)
 
 def test_cluster_must_still_be_healthy_after_the_approval(monkeypatch: pytest.MonkeyPatch) -> None:
     health = iter([CheckOutcome(True, "healthy"), CheckOutcome(False, "node2 is down")])
-    monkeypatch.setattr(chapter, "_health", lambda site: next(health))
+    monkeypatch.setattr(chapter, "_check_health", lambda site: next(health))
     with pytest.raises(CheckFailed, match="node2 is down"):
         drill(yes=True).run()
 
 
 def test_cluster_is_not_as_before_if_an_app_has_left_its_data(cluster: FakeSlaves) -> None:
-    scenario = drill()._scenario()
-    assert chapter._comparison(SITE, scenario, []).holds
+    scenario = drill()._build_scenario()
+    assert chapter._compare_with_prediction(SITE, scenario, []).holds
     cluster.running.clear()
     cluster.start("/db", "node2")
-    outcome = chapter._comparison(SITE, scenario, [])
+    outcome = chapter._compare_with_prediction(SITE, scenario, [])
     assert (outcome.holds, outcome.text) == (False, "/db runs elsewhere, without /srv/db of node3")
 
 
@@ -129,11 +129,11 @@ def test_fault_is_undone_without_the_lock(
         raise LockHeld("someone else has the lock")
 
     operation = drill()
-    scenario = operation._scenario()
+    scenario = operation._build_scenario()
     monkeypatch.setattr(Hosts, "apply", refuse)
     monkeypatch.setattr(Hosts, "run", lambda hosts, script, deadline: {"node3": output})
     with pytest.raises(error):
-        operation._cause(scenario, Observer(SITE))
+        operation._inject_fault(scenario, Observer(SITE))
     assert [event["event"] for event in journal] == ["sent", "returned", "step"]
     assert (journal[-1]["step"], journal[-1]["status"]) == ("undo: freeze Mesos slave", status)
 

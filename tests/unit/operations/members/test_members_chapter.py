@@ -31,7 +31,7 @@ def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     actions: list[str] = []
     monkeypatch.setattr(Masters, "leader", lambda masters: None)
     monkeypatch.setattr(MachineState, "ask", lambda leader, host: MachineState(SlaveRecord("S4"), (), None, ()))
-    monkeypatch.setattr(ChangeMembers, "_drain", lambda *_: actions.append("drain"))
+    monkeypatch.setattr(ChangeMembers, "_drain_slave", lambda *_: actions.append("drain"))
     monkeypatch.setattr(Hosts, "apply", lambda *_: actions.append("stop"))
     monkeypatch.setattr(MesosWorkload, "ask", lambda *_: MesosWorkload())
     return actions
@@ -96,6 +96,6 @@ def test_a_plan_fails_if_a_joining_host_does_not_answer(
     with Hosts.of(desired, mode=Mode.PLAN) as hosts:
         chapter = ChangeMembers.included(hosts)
         chapter._transition = Transition(site(slaves=3), desired)
-        chapter._approve()
+        chapter._prepare_once()
     checks = [event for event in emitted if event["event"] == "check"]
     assert outcomes.of_section(checks, Mode.PLAN) == "failed"

@@ -88,7 +88,7 @@ def test_lost_is_offered_only_for_a_silent_host(
 ) -> None:
     ssh["node5"] = kind("no login")
     with pytest.raises(CheckFailed, match="node5: no login") as error:
-        operation(FIVE, THREE)._approve()
+        operation(FIVE, THREE)._prepare_once()
     assert ("lost=node5" in str(error.value)) == offered
 
 
@@ -98,7 +98,7 @@ def test_lost_host_that_returns_during_the_question_refuses(monkeypatch: pytest.
     monkeypatch.setattr(LostHosts, "do_not_run", lambda _: CheckOutcome(not asked, "node5 answers"))
     approval = Approval(terminal=lambda request, _: GateAnswer(asked.append(request) is None, "terminal"))
     with pytest.raises(CheckFailed, match="node5 answers"):
-        operation(FIVE, THREE, "node5", approval)._approve()
+        operation(FIVE, THREE, "node5", approval)._prepare_once()
     assert [request.name for request in asked] == ["change-members", "change-quorum"]
     assert all("no master leads for 10 to 12 s" in row["change"] for row in asked[1].rows if row["host"] != "node5")
 
@@ -109,7 +109,7 @@ def test_registry_of_a_lost_host_has_its_own_gate(monkeypatch: pytest.MonkeyPatc
     approval = Approval(terminal=lambda request, _: GateAnswer(request.name != "abandon-registry", "terminal"))
     before, after = with_roles(FIVE, node5=("registry",)), with_roles(THREE, node1=("registry",))
     with pytest.raises(GateRefused, match=r"'abandon-registry'.*its images are gone"):
-        operation(before, after, "node5", approval)._approve()
+        operation(before, after, "node5", approval)._prepare_once()
 
 
 # ZooKeeper
@@ -126,7 +126,7 @@ def test_registry_of_a_lost_host_has_its_own_gate(monkeypatch: pytest.MonkeyPatc
 )
 def test_without_a_leader_only_a_stopped_member_is_spared(member: EnsembleMember, spared: bool) -> None:
     members = Ensemble((member, EnsembleMember("node2"), EnsembleMember("node3")))
-    assert ensemble._can_spare(members, THREE.hosts[0]).holds == spared
+    assert ensemble._check_can_spare(members, THREE.hosts[0]).holds == spared
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_leaving_member_that_was_left_stopped_is_started(
     monkeypatch.setattr(Hosts, "apply", start)
     monkeypatch.setattr(Hosts, "rolling", restart)
     members = operation(before, after, lost)
-    members._restart(members._transition.stages[0])
+    members._restart_with_new_list(members._transition.stages[0])
     assert (f"node{size}" in running) == started
     assert spared == {host.name: may_restart for host in after.hosts}
 
@@ -183,7 +183,7 @@ def unchanged(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.mark.usefixtures("unchanged")
 def test_member_does_not_leave_before_its_successor_has_joined(monkeypatch: pytest.MonkeyPatch) -> None:
     member = RunningMember("1", "", config_of(THREE))
-    monkeypatch.setattr(ChangeMembers, "_running_members", lambda _, hosts: {host.name: member for host in hosts})
+    monkeypatch.setattr(ChangeMembers, "_read_members", lambda _, hosts: {host.name: member for host in hosts})
     replaced = THREE.model_copy(update={"hosts": (*THREE.hosts[:2], FIVE.hosts[3])})
     with pytest.raises(CheckFailed, match="node1, node2: an earlier list of members"):
         operation(THREE, replaced)._change_ensemble(lambda stage: not stage.joining)
@@ -194,11 +194,11 @@ def test_member_does_not_return_with_old_transaction_logs(monkeypatch: pytest.Mo
     """It still has the list of members with which it left."""
     four = FIVE.model_copy(update={"hosts": FIVE.hosts[:4]})
     member = RunningMember("", "", config_of(four, "dataLogDir=/txns\n"))
-    monkeypatch.setattr(ChangeMembers, "_running_members", lambda _, hosts: {host.name: member for host in hosts})
+    monkeypatch.setattr(ChangeMembers, "_read_members", lambda _, hosts: {host.name: member for host in hosts})
     on_models(monkeypatch, lambda name: ModelHost().write("/txns/version-2/log.1", ""))
     members = operation(THREE, FIVE)
     with pytest.raises(StepFailed, match="node4: /txns/version-2 has data"):
-        members._join(members._transition.stages[0], FIVE.hosts[3], dynamic=False)
+        members._start_new_member(members._transition.stages[0], FIVE.hosts[3], dynamic=False)
 
 
 @pytest.mark.parametrize("logs", ["txns", "data/", "link"])
