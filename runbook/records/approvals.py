@@ -48,7 +48,7 @@ class SecondApproval:
     deadline: float = DEADLINE
 
     def __call__(self, request: GateRequest, answer: GateAnswer) -> str | None:
-        """Return who signed the plan besides the operator; None if no one did within the deadline.
+        """Write the signed request to the record, and wait. Return the second signer; None after the deadline.
 
         Raises SigningError if the operator has no usable key or the allowed signers cannot be read, and RecordError if
         the request cannot be written.
@@ -60,8 +60,8 @@ class SecondApproval:
                 f"set signing.key in {settings.path()}, or {settings.KEY}, to an Ed25519 key",
             )
         path = self.directory / DIRECTORY / f"{request.name}-{request.plan}.json"
-        envelope = Envelope(_payload(self, request, answer), payload_type=TYPE).sign(keys.load(key))
-        name, reason = _signer_of(AllowedSigners.load(self.allowed_signers), envelope.signatures[0])
+        envelope = Envelope(_build_payload(self, request, answer), payload_type=TYPE).sign(keys.load(key))
+        name, reason = _find_signer(AllowedSigners.load(self.allowed_signers), envelope.signatures[0])
         if name is None:  # otherwise the operator could sign again as the second person, with a listed key
             raise SigningError(f"the operator's signature would not count: {reason}", "sign with a listed key")
         try:
@@ -75,9 +75,9 @@ class SecondApproval:
         def show(_: object) -> None:
             emit_progress(f"waiting for a second person: {signing}")
 
-        return poll(lambda: self._signer(path, envelope), seconds=self.deadline, interval=1.0, waiting=show)
+        return poll(lambda: self._read_second_signer(path, envelope), seconds=self.deadline, interval=1.0, waiting=show)
 
-    def _signer(self, path: Path, asked: Envelope) -> str | None:
+    def _read_second_signer(self, path: Path, asked: Envelope) -> str | None:
         """Return the second signer if the file still has the requested payload and an acceptable second signature."""
         try:
             signed = Envelope.parse(files.read(path))
@@ -95,31 +95,32 @@ def second_signer(
     signers: AllowedSigners, first: EnvelopeSignature, other: EnvelopeSignature
 ) -> tuple[str | None, str]:
     """Return the principals of a signature by a second person, or None and the reason why it does not count."""
-    operator, reason = _signer_of(signers, first)
+    operator, reason = _find_signer(signers, first)
     if operator is None:
         return None, f"the first signature no longer counts: {reason}"
-    name, reason = _signer_of(signers, other)
-    if name is not None and _overlap(_principals(signers, first), _principals(signers, other)):
+    name, reason = _find_signer(signers, other)
+    if name is not None and _may_be_same_person(_list_principals(signers, first), _list_principals(signers, other)):
         return None, "the key is that of the person who approved the gate first"
     return name, reason
 
 
-def _principals(signers: AllowedSigners, signature: EnvelopeSignature) -> set[str]:
+def _list_principals(signers: AllowedSigners, signature: EnvelopeSignature) -> set[str]:
     """Return the principals of all lines that list the key of a signature, without negated ones."""
     lines = (signer for signer in signers.signers if signer.fingerprint == signature.key.fingerprint)
     return {name for line in lines for name in line.principals.split(",") if not name.startswith("!")}
 
 
-def _overlap(first: set[str], second: set[str]) -> bool:
+def _may_be_same_person(first: set[str], second: set[str]) -> bool:
     """Return whether two sets of principals may name the same person. A principal can be a pattern."""
     return any(matches(left, right) or matches(right, left) for left in first for right in second)
 
 
-def _signer_of(signers: AllowedSigners, signature: EnvelopeSignature) -> tuple[str | None, str]:
+def _find_signer(signers: AllowedSigners, signature: EnvelopeSignature) -> tuple[str | None, str]:
     return signers.find(signature.key.fingerprint, datetime.now(UTC))
 
 
-def _payload(approval: SecondApproval, request: GateRequest, answer: GateAnswer) -> bytes:
+def _build_payload(approval: SecondApproval, request: GateRequest, answer: GateAnswer) -> bytes:
+    """Return the JSON that both approvers sign: the gate, its question, table and cost, and the plan's hash."""
     content = {
         "record": approval.directory.name,
         "gate": request.name,
@@ -148,7 +149,7 @@ class PendingApproval:
 
         Without `plan`, return the newest such plan. Raises RecordError if there is none, or `plan` names several.
         """
-        pending = [item for item in cls._all(directory, gate) if len(item.envelope.signatures) == 1]
+        pending = [item for item in cls._read_all(directory, gate) if len(item.envelope.signatures) == 1]
         hint = "copy RECORD, --gate and --hash from the output of the waiting rollout"
         if plan is not None:
             pending = [item for item in pending if item.content["plan"].startswith(plan)]
@@ -162,10 +163,11 @@ class PendingApproval:
     @property
     def is_only_plan(self) -> bool:
         """Whether its gate never had another plan in this record, so that the second person cannot have read one."""
-        return [item.path for item in self._all(self.path.parents[1], self.content["gate"])] == [self.path]
+        return [item.path for item in self._read_all(self.path.parents[1], self.content["gate"])] == [self.path]
 
     @classmethod
-    def _all(cls, directory: Path, gate: str) -> Iterator[PendingApproval]:
+    def _read_all(cls, directory: Path, gate: str) -> Iterator[PendingApproval]:
+        """Yield each plan of a gate in a record, signed once or more. Raises RecordError if any file is damaged."""
         for path in sorted((directory / DIRECTORY).glob("*.json")):
             try:
                 envelope = Envelope.parse(files.read(path))
@@ -176,7 +178,7 @@ class PendingApproval:
                 yield cls(path, envelope, content)
 
     def sign(self, reference: str) -> str:
-        """Sign the plan with a key (see `runbook.signing.keys.load`), and return the principals of the key.
+        """Add a signature to the plan's file, with a key as in `runbook.signing.keys.load`. Return its principals.
 
         Raises SigningError if the key cannot sign or its signature would not count.
         """

@@ -1,4 +1,4 @@
-"""The first cell of each notebook in a record: who ran the chapter, when and why, and what it changed."""
+"""Build the first cell of each notebook in a record: who ran the chapter, when and why, and what it changed."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def _describe_run(history: History, chapter: ChapterHistory) -> list[Markup]:
 
 
 def _shorten_new_texts(lines: Iterable[Line]) -> Iterator[Line]:
-    """Yield the lines, with one in place of each long diff that only adds: it would push the values off the screen."""
+    """Yield the lines, and replace each long diff that only adds with one line, to keep changed values on screen."""
     for _, group in groupby(lines, lambda line: line.depth):
         block = list(group)
         rows = [line.text for line in block if line.literal]

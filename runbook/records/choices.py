@@ -14,13 +14,14 @@ _PACKAGE = re.compile(r"install \S+ (\S+-\S+), the newest")
 
 def choices_of(history: History) -> dict[str, dict[str, str]]:
     """Return the choices of a rollout, by the number of the chapter and their name."""
-    choices = _in_sentences(history)
+    choices = _parse_old_choices(history)
     for number, chosen in history.choices.items():
         choices.setdefault(number, {}).update(chosen)
     return choices
 
 
-def _in_sentences(history: History) -> dict[str, dict[str, str]]:
+def _parse_old_choices(history: History) -> dict[str, dict[str, str]]:
+    """Return the backup and the package versions that an earlier release named only in notes and summaries."""
     choices: dict[str, dict[str, str]] = {}
     for note in history.notes:
         if history.operation and (match := _BACKUP.fullmatch(note)):

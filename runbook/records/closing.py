@@ -63,8 +63,9 @@ def close(directory: Path, note: Callable[[str], None] = print_note) -> History:
             _seal_notebooks(directory, history)
 
             def prepare(text: bytes) -> None:
+                """Extend `history` with the last entries of `text`, and stage the closing files in `names`."""
                 history.extend(journal.entries(text[read.rfind(b"\n") + 1 :]))  # a large journal is parsed only once
-                names.update(stack.enter_context(files.staged(_contents(directory, history, text, note))))
+                names.update(stack.enter_context(files.staged(_build_closing_files(directory, history, text, note))))
 
             file.append({"event": "record_closed", "outcome": history.outcome}, prepare)
             files.publish(names)
@@ -92,12 +93,16 @@ def close_abandoned(directory: Path, reason: str | None = None, notify: str | No
     The outcome becomes `died`, unless only the seal was missing. `reason` is the cause as far as the operator knows it;
     it is added to the journal. Raises RecordError if the record is closed, is still being written, or was modified.
     """
-    history = _close_abandoned(directory, reason)
+    history = _finish_abandoned_record(directory, reason)
     notification.send(directory, history.outcome, print_note, notify)
     return history
 
 
-def _close_abandoned(directory: Path, reason: str | None) -> History:
+def _finish_abandoned_record(directory: Path, reason: str | None) -> History:
+    """Verify and claim an abandoned record, note in its journal why it stopped, close it, and return its history.
+
+    If only the seal is missing, write only that. Removes temporary files. Raises RecordError.
+    """
     verified = verification.verify(directory)
     if verified.closed and not verified.interrupted:
         raise RecordError(f"{directory}: already closed", f"run: runbook record verify {directory}")
@@ -136,7 +141,7 @@ def close_dead(outputs: Path, site: Site | None = None) -> Iterator[tuple[Path, 
     whose processes ran elsewhere are left alone.
     """
     for directory in record.all_of(outputs):
-        if not record.is_closed(directory) and (evidence := _evidence_of_death(directory)):
+        if not record.is_closed(directory) and (evidence := _find_evidence_of_death(directory)):
             with contextlib.suppress(RecordError):  # `verify` reports damaged records
                 name = record.history_of(directory).opened["site"]
                 close_abandoned(directory, evidence, site.notify if site and site.name == name else None)
@@ -148,7 +153,7 @@ def close_as_last_process(directory: Path, notify: str | None) -> None:
 
     `notify` is the command of the site. Raises RecordError.
     """
-    if not record.is_closed(directory) and (evidence := _evidence_of_death(directory, ProcessIdentity.here())):
+    if not record.is_closed(directory) and (evidence := _find_evidence_of_death(directory, ProcessIdentity.here())):
         close_abandoned(directory, evidence, notify)
 
 
@@ -167,7 +172,7 @@ def _read_processes(directory: Path) -> list[list[ProcessIdentity]]:
     return by_attempt
 
 
-def _evidence_of_death(directory: Path, apart_from: ProcessIdentity | None = None) -> str | None:
+def _find_evidence_of_death(directory: Path, apart_from: ProcessIdentity | None = None) -> str | None:
     """Return the evidence that all processes writing the record have ended; None if any may still be running."""
     ends = [process.ended() for attempt in _read_processes(directory) for process in attempt if process != apart_from]
     if not ends or None in ends:
@@ -176,7 +181,7 @@ def _evidence_of_death(directory: Path, apart_from: ProcessIdentity | None = Non
 
 
 def _await_orphans(directory: Path) -> None:
-    """If the launcher of the last attempt has ended, wait up to ORPHANS_END seconds for its kernels, and say so."""
+    """If the last attempt's launcher has ended, print a note, and wait up to ORPHANS_END seconds for its kernels."""
     from runbook._util.concurrency import poll  # imports asyncio, which the readers of records do not need
 
     by_attempt = _read_processes(directory)
@@ -202,7 +207,7 @@ def resumable(directory: Path) -> History:
     is_sealed = record.is_closed(directory) and os.path.lexists(directory / SEAL)
     if record.is_record(directory) and not is_sealed:
         _await_orphans(directory)  # they end by themselves, and that of an apply closes the record
-        if (evidence := _evidence_of_death(directory)) and not record.is_closed(directory):
+        if (evidence := _find_evidence_of_death(directory)) and not record.is_closed(directory):
             close_abandoned(directory, evidence)
     verified = verification.verify(directory)
     if not verified.ok:
@@ -220,7 +225,7 @@ def resumable(directory: Path) -> History:
 
 
 def overtaken(directory: Path, history: History) -> tuple[str, ...]:
-    """Return the other applies beside a record that changed the site after its last attempt began, or may have."""
+    """Return the names of other applies that changed the site, or may have, after a record's last attempt began."""
     began = datetime.fromisoformat(history.attempts[-1].started)
     return tuple(
         row.record
@@ -259,7 +264,7 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
 
 
 def _seal_notebooks(directory: Path, history: History) -> None:
-    """Undo what viewers did to the notebooks of an open record. Those of earlier attempts get their recorded bytes."""
+    """Rewrite an open record's notebooks in the sealed form. Restore those of earlier attempts that a viewer saved."""
     earlier: set[Path] = set()
     if len(history.attempts) > 1:
         verified = verification.verify(directory, chain={})
@@ -269,8 +274,10 @@ def _seal_notebooks(directory: Path, history: History) -> None:
     viewing.seal_notebooks(directory, earlier)
 
 
-def _contents(directory: Path, history: History, text: bytes, note: Callable[[str], None]) -> Mapping[Path, bytes]:
-    """Return the files that close a record, in the order in which they must appear. `text`: the complete journal."""
+def _build_closing_files(
+    directory: Path, history: History, text: bytes, note: Callable[[str], None]
+) -> Mapping[Path, bytes]:
+    """Return the content of each closing file, in the order of publication. `text`: the complete journal."""
     # These import jinja2, nbformat and requests, which a starting kernel does not need.
     from runbook.records import report, signatures
 
@@ -278,13 +285,13 @@ def _contents(directory: Path, history: History, text: bytes, note: Callable[[st
     hashes = {journal.NAME: sha256(text), REPORT: sha256(page)}
     others = {*viewing.list_own_files(directory)} - {RECORD, SEAL, *STATEMENTS, *hashes}
     hashes |= {name: files.digest(directory / name) for name in others}
-    data = record_json.derive(history, text, hashes, _last_closed(directory))
+    data = record_json.derive(history, text, hashes, _find_previous_record(directory))
     envelopes = signatures.envelopes(statement.derive(data), note)
     contents = {REPORT: page, SEAL: record_json.seal(data), **envelopes, RECORD: data}
     return {directory / name: content for name, content in contents.items()}
 
 
-def _last_closed(directory: Path) -> dict[str, str] | None:
+def _find_previous_record(directory: Path) -> dict[str, str] | None:
     """Return the most recently closed record in the same directory: its name, and the hashes of its `record.json` and
     its statement envelope. None if there is no such record."""
     closed = []

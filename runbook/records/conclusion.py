@@ -27,7 +27,7 @@ class Conclusion:
     covers_changes: bool = False
 
     def record(self) -> None:
-        """Add it to the record. The last one of a run counts, so record it only once it is true."""
+        """Emit the conclusion to the journal. The last one of a run counts, so record it only once it is true."""
         emit(
             event="conclusion",
             verdict=mask(self.verdict),

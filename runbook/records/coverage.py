@@ -50,7 +50,7 @@ class Coverage:
 
     @classmethod
     def of(cls, history: History) -> Coverage:
-        """Return what a record covers."""
+        """Return the coverage of a whole record."""
         options, selection = history.inputs.get("options") or {}, history.inputs.get("selection")
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
         if any(chapter.run for chapter in history.chapters):
@@ -66,7 +66,7 @@ class Coverage:
 
     @classmethod
     def of_chapters(cls, chapters: Sequence[ChapterHistory], options: Mapping[str, Any]) -> Coverage:
-        """Return what these runs of chapters cover. `options` are those of the command line, by name."""
+        """Return the coverage of these runs of chapters. `options` are those of the command line, by name."""
         omitted: dict[str, list[str]] = {}
         shown: dict[str, list[SectionHistory]] = {}
         for section in (section for chapter in chapters for section in last_runs(chapter.counted)):
@@ -83,7 +83,9 @@ class Coverage:
             hosts=list(filter(None, (options.get("hosts") or "").split(","))),
             not_run=[number for chapter in chapters for number in chapter.not_run or ()],
             omitted=omitted,
-            explanations=[f"{word}: {line}" for word, sections in shown.items() for line in _explain(sections)],
+            explanations=[
+                f"{word}: {line}" for word, sections in shown.items() for line in _explain_omissions(sections)
+            ],
         )
 
     @property
@@ -113,7 +115,7 @@ class Coverage:
         return [*lines, *(self.explanations or unexplained)]
 
     def lines(self) -> list[str]:
-        """Return what qualifies an outcome: what was left out, and the scope unless it is everything."""
+        """Return the lines of `left_out`, and one with the scope unless that is everything or an operation."""
         return [*self.left_out(), *([] if self.is_whole or self.operation else [f"scope: {self}"])]
 
     def row(self) -> dict[str, Any]:
@@ -125,7 +127,7 @@ class Coverage:
         return row
 
 
-def _explain(sections: Iterable[SectionHistory]) -> list[str]:
+def _explain_omissions(sections: Iterable[SectionHistory]) -> list[str]:
     """Return a line for each reason why these sections left something out, with their numbers."""
     by_reason: dict[str, list[str]] = {}
     for section in sections:

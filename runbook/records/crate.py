@@ -38,7 +38,7 @@ def export(directory: Path, target: Path) -> None:
     sizes = {file: (directory / file).stat().st_size for file in names}
     viewed = {path.relative_to(directory).as_posix(): content for path, content in verified.viewed.items()}
     sizes |= {file: len(content) for file, content in viewed.items()}
-    metadata = _metadata(name, json.loads(files.read(directory / RECORD)), sizes)
+    metadata = _build_metadata(name, json.loads(files.read(directory / RECORD)), sizes)
     try:
         with zipfile.ZipFile(target, "x", zipfile.ZIP_DEFLATED) as archive:
             archive.writestr(METADATA, json.dumps(metadata, indent=2, ensure_ascii=False))
@@ -56,8 +56,8 @@ def export(directory: Path, target: Path) -> None:
         raise RecordError(message, "free disk space, or name another file") from error
 
 
-def _metadata(name: str, content: Mapping[str, Any], sizes: Mapping[str, int]) -> dict[str, Any]:
-    """Return the metadata. `content` is that of `record.json`."""
+def _build_metadata(name: str, content: Mapping[str, Any], sizes: Mapping[str, int]) -> dict[str, Any]:
+    """Return the content of ro-crate-metadata.json. `content`: that of `record.json`; `sizes`: bytes by file."""
     ids = {file: f"{name}/{quote(file)}" for file in sizes}
     summary = f"{content['mode']} of the site {content['site']}: {content['outcome']}"
     if "scope" in content and not content["scope"]["whole"]:
@@ -94,7 +94,7 @@ def _metadata(name: str, content: Mapping[str, Any], sizes: Mapping[str, int]) -
             },
             root,
             {"@id": f"{name}/", "@type": "Dataset", "name": name, "hasPart": [{"@id": part} for part in ids.values()]},
-            *(_file(ids[file], file, size) for file, size in sizes.items()),
+            *(_describe_file(ids[file], file, size) for file, size in sizes.items()),
             rollout,
             {"@id": operator, "@type": "Person", "name": content["operator"]},
             {"@id": software, "@type": "SoftwareApplication", "name": "runbook", "version": content["commit"] or ""},
@@ -102,6 +102,6 @@ def _metadata(name: str, content: Mapping[str, Any], sizes: Mapping[str, int]) -
     }
 
 
-def _file(identifier: str, name: str, size: int) -> dict[str, Any]:
+def _describe_file(identifier: str, name: str, size: int) -> dict[str, Any]:
     kind = TYPES.get(Path(name).suffix) or mimetypes.guess_type(name)[0] or "application/octet-stream"
     return {"@id": identifier, "@type": "File", "name": name, "encodingFormat": kind, "contentSize": str(size)}

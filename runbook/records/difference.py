@@ -46,11 +46,15 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
     throughout, so against a later one its statuses and diffs are compared, but not its summaries and evidence.
     """
     software = {(item.format, item.opened.get("version"), item.opened["commit"]) for item in (before, after)}
-    titles = _titles(before, after) if len(software) > 1 else {}
+    titles = _match_reworded_titles(before, after) if len(software) > 1 else {}
     worded_alike = (before.format == 1) == (after.format == 1)
-    first, second = (dict(_states(history, titles, worded_alike)) for history in (before, after))
+    first, second = (dict(_list_record_states(history, titles, worded_alike)) for history in (before, after))
     if not worded_alike:
-        first, second = (_as_today(first, second), second) if before.format == 1 else (first, _as_today(second, first))
+        first, second = (
+            (_rename_old_subjects(first, second), second)
+            if before.format == 1
+            else (first, _rename_old_subjects(second, first))
+        )
     groups = [{subject.group for subject in states} for states in (first, second)]
     hosts_by_change: dict[tuple[str, str, str, str], list[str]] = {}
     for subject in dict.fromkeys([*first, *second]):
@@ -62,27 +66,29 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
         if ABSENT in (old, new) and (group == VERSIONS or name.startswith(CHECK)):
             continue  # not every chapter reads the versions, and some checks follow a change only
         where = ", ".join(filter(None, outcomes.in_order(hosts, after.hosts)))
-        lines.setdefault(group, []).append(f"{where}: {_line(name, old, new)}" if where else _line(name, old, new))
+        lines.setdefault(group, []).append(
+            f"{where}: {_format_difference(name, old, new)}" if where else _format_difference(name, old, new)
+        )
     for history, others in ((before, after), (after, before)):
-        if alone := _only_in(history, others, titles):
+        if alone := _list_unmatched_parts(history, others, titles):
             lines[f"only in {history.opened['record']}"] = alone
     return lines
 
 
-def _titles(before: History, after: History) -> dict[str, str]:
-    """Return the title in `after` for each title in `before` whose number only one section has in each record."""
+def _match_reworded_titles(before: History, after: History) -> dict[str, str]:
+    """Map section titles of `before` to those of `after`, where each record has one title for that number."""
     old: dict[tuple[str, str], set[str]] = defaultdict(set)
     new: dict[tuple[str, str], set[str]] = defaultdict(set)
     for history, titles in ((before, old), (after, new)):
         for chapter in history.chapters:
             for section in chapter.sections:
-                titles[chapter.number, section.number].add(_title(section, {}))
+                titles[chapter.number, section.number].add(_format_section_title(section, {}))
     pairs = ((key[1], old[key], new[key]) for key in old)
     # The actions of a console are numbered in the order in which someone took them.
     return {min(a): min(b) for number, a, b in pairs if len(a) == len(b) == 1 and not number.startswith("action")}
 
 
-def _as_today(old: Mapping[Subject, str], new: Mapping[Subject, str]) -> dict[Subject, str]:
+def _rename_old_subjects(old: Mapping[Subject, str], new: Mapping[Subject, str]) -> dict[Subject, str]:
     """Return the states of a record of the first release, with its steps and checks named as in a later one."""
     names: dict[tuple[str, bool], tuple[set[str], set[str]]] = defaultdict(lambda: (set(), set()))
     for side, states in enumerate((old, new)):
@@ -92,45 +98,48 @@ def _as_today(old: Mapping[Subject, str], new: Mapping[Subject, str]) -> dict[Su
     return {subject._replace(name=today.get(subject[:2], subject.name)): state for subject, state in old.items()}
 
 
-def _only_in(history: History, other: History, titles: Mapping[str, str]) -> list[str]:
-    """Return the chapters that `other` lacks and, for chapters in both records, the sections that it lacks."""
+def _list_unmatched_parts(history: History, other: History, titles: Mapping[str, str]) -> list[str]:
+    """Return the chapters of `history` that `other` lacks and, in shared chapters, the sections that it lacks."""
     chapters: dict[str, set[str]] = {}
     for chapter in other.chapters:  # a record may have several runs of one chapter
-        chapters.setdefault(chapter.number, set()).update(_title(section, titles) for section in chapter.sections)
+        chapters.setdefault(chapter.number, set()).update(
+            _format_section_title(section, titles) for section in chapter.sections
+        )
     lines = []
     for chapter in history.chapters:
         if chapter.number not in chapters:
             lines.append(f"chapter {chapter.number} {chapter.title}")
         else:
-            own = (_title(section, titles) for section in chapter.sections)
+            own = (_format_section_title(section, titles) for section in chapter.sections)
             lines += [title for title in dict.fromkeys(own) if title not in chapters[chapter.number]]
     return lines
 
 
-def _title(section: SectionHistory, titles: Mapping[str, str]) -> str:
+def _format_section_title(section: SectionHistory, titles: Mapping[str, str]) -> str:
     title = f"{section.number} {section.title}".strip() or "between the sections"
     return titles.get(title, title)
 
 
-def _line(name: str, old: str, new: str) -> str:
+def _format_difference(name: str, old: str, new: str) -> str:
     (first, _, diff), (second, _, other) = old.partition("\n"), new.partition("\n")
     again = " (another difference)" if first == second and diff != other else ""
     return f"{name}: {first} → {second}{again}"
 
 
-def _states(history: History, titles: Mapping[str, str], texts: bool) -> Iterator[tuple[Subject, str]]:
-    """Yield what a record states about each subject: one line, then the difference that was found, without noise."""
+def _list_record_states(history: History, titles: Mapping[str, str], texts: bool) -> Iterator[tuple[Subject, str]]:
+    """Yield each subject of a record with its state: outcome, parameters, versions, steps and checks."""
     yield Subject("outcome", "outcome"), str(history.outcome)
-    for name, value in _values(with_defaults(history.opened["parameters"])):
+    for name, value in _flatten_parameters(with_defaults(history.opened["parameters"])):
         yield Subject("parameters", name), value
     for host, versions in history.versions.items():
         for software, version in versions.items():
             yield Subject(VERSIONS, software, host), version
     for section in history.sections:
-        yield from _states_of(section, _title(section, titles), texts)
+        yield from _list_section_states(section, _format_section_title(section, titles), texts)
 
 
-def _states_of(section: SectionHistory, group: str, texts: bool) -> Iterator[tuple[Subject, str]]:
+def _list_section_states(section: SectionHistory, group: str, texts: bool) -> Iterator[tuple[Subject, str]]:
+    """Yield the states of a section, its steps and its checks, without noise. `texts` adds summary and evidence."""
     yield Subject(group, "outcome"), str(section.outcome)
     for step in section.steps:
         state = f"{step['status']}: {step['summary']}" if texts and step.get("summary") else step["status"]
@@ -151,6 +160,7 @@ def with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
     """Return the parameters of a record with the defaults of those that its version did not have yet."""
 
     def filled(values: Any, model: type[BaseModel]) -> Any:
+        """Return a copy of `values` with the model's default for each missing field, at any depth."""
         if not isinstance(values, Mapping):
             return values
         defaults = model.model_construct()
@@ -169,13 +179,13 @@ def with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _values(parameters: Any, place: str = "") -> Iterator[tuple[str, str]]:
+def _flatten_parameters(parameters: Any, place: str = "") -> Iterator[tuple[str, str]]:
     """Yield each value of nested parameters with its place: `zookeeper.sync_limit`, `hosts.node1.address`."""
     if isinstance(parameters, Mapping) and parameters:
         for name, value in parameters.items():
-            yield from _values(value, f"{place}.{name}" if place else str(name))
+            yield from _flatten_parameters(value, f"{place}.{name}" if place else str(name))
     elif isinstance(parameters, list) and parameters and all(isinstance(value, Mapping) for value in parameters):
         for position, value in enumerate(parameters):
-            yield from _values(value, f"{place}.{value.get('name', position)}")
+            yield from _flatten_parameters(value, f"{place}.{value.get('name', position)}")
     else:
         yield place, str(parameters)

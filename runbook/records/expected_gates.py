@@ -42,7 +42,7 @@ def is_outage(gate: Entry) -> bool:
 
 
 def expected_approvals(sections: Iterable[SectionHistory]) -> list[ExpectedApproval]:
-    """Return what the apply of the plan in these sections will ask, outages first."""
+    """Return the approvals that applying the plan in these sections will ask for, outages first."""
     approvals: dict[tuple[str, str, str], ExpectedApproval] = {}
     for gate in expected_gates(sections):
         cost = GateCost.recorded(gate)

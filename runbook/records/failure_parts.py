@@ -25,33 +25,36 @@ def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistor
     diagnosis = parts.diagnosis or getattr(error, "result", None)
     if isinstance(diagnosis, Findings):
         passages.insert(0, str(diagnosis))
-        findings = list(map(_as_row, diagnosis))
+        findings = list(map(_convert_finding, diagnosis))
     optional = {
         "hint": error.hint,
         "gate": parts.gate,
         "state": [{"host": host, "text": text} for host, text in parts.state],
         "logs": [{"host": host, "text": text} for host, text in parts.logs],
         "findings": findings,
-        "parameters": _parameters(error, site, sections),
+        "parameters": _find_suspected_parameters(error, site, sections),
     }
-    return {"message": _without(error.message, passages), **{name: value for name, value in optional.items() if value}}
+    return {
+        "message": _remove_passages(error.message, passages),
+        **{name: value for name, value in optional.items() if value},
+    }
 
 
-def _as_row(finding: Finding) -> Entry:
+def _convert_finding(finding: Finding) -> Entry:
     row = {**asdict(finding), "involves": list(finding.involves)}
     if finding.offered_chapter:
         row["offered_chapter"] = finding.offered_chapter
     return row
 
 
-def _without(message: str, passages: Iterable[str]) -> str:
+def _remove_passages(message: str, passages: Iterable[str]) -> str:
     for passage in passages:
         message = message.replace(passage, "", 1)
     return "\n".join(filter(None, message.split("\n"))).removesuffix(": ")
 
 
-def _parameters(error: RunbookError, site: Site, sections: Sequence[SectionHistory]) -> list[Entry]:
-    """Return the suspects. One that the error does not mention counts only if a daemon that ran is not back."""
+def _find_suspected_parameters(error: RunbookError, site: Site, sections: Sequence[SectionHistory]) -> list[Entry]:
+    """Return the parameters that may have caused an error: those it mentions, and changed ones if it has logs."""
     failed = [step for step in sections[-1].steps if step["status"] == Status.FAILED]
     logs = error.parts.logs
     hosts = {step["host"] for step in failed} | {host for host, _ in logs}

@@ -50,7 +50,7 @@ def staged(contents: Mapping[Path, bytes]) -> Iterator[dict[Path, str]]:
         names = {}
         for path, content in contents.items():
             with writing(path):
-                names[path] = stack.enter_context(_temporary(path, content))
+                names[path] = stack.enter_context(_write_temporary_file(path, content))
         yield names
 
 
@@ -68,14 +68,14 @@ def read(path: Path) -> bytes:
     Raises FileNotFoundError, NotAFile for anything but a regular file (without waiting for a pipe), and RecordError if
     the file is too large or cannot be read.
     """
-    with _opened(path, LARGEST) as file:
+    with _open_regular_file(path, LARGEST) as file:
         content = file.read(os.fstat(file.fileno()).st_size)  # `read(LARGEST)` would allocate that much for each file
         return content + file.read(LARGEST - len(content)) if file.peek(1) else content  # a journal may have grown
 
 
 def digest(path: Path) -> str:
     """Return the SHA-256 of a regular file of at most `LARGEST_HASHED` bytes. Raises the same errors as `read`."""
-    with _opened(path, LARGEST_HASHED) as file:
+    with _open_regular_file(path, LARGEST_HASHED) as file:
         return stream_sha256(file)
 
 
@@ -88,7 +88,7 @@ def names(directory: Path) -> list[str]:
     def is_leaf(path: Path) -> bool:
         return path.is_symlink() or not path.is_dir() or not any(path.iterdir())
 
-    with _reading(directory):
+    with _translate_read_errors(directory):
         return sorted(path.relative_to(directory).as_posix() for path in directory.rglob("*") if is_leaf(path))
 
 
@@ -101,9 +101,10 @@ def sync_directory(directory: Path) -> None:
 
 
 @contextmanager
-def _opened(path: Path, largest: int) -> Iterator[BufferedReader]:
+def _open_regular_file(path: Path, largest: int) -> Iterator[BufferedReader]:
+    """Open a regular file of at most `largest` bytes for reading, without following a link. Raises as `read` does."""
     flags = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-    with _reading(path), open(path, "rb", opener=lambda name, mode: os.open(name, mode | flags)) as file:
+    with _translate_read_errors(path), open(path, "rb", opener=lambda name, mode: os.open(name, mode | flags)) as file:
         status = os.fstat(file.fileno())
         if not stat.S_ISREG(status.st_mode):
             raise NotAFile(f"{path}: not a regular file", "restore the original file")
@@ -113,7 +114,8 @@ def _opened(path: Path, largest: int) -> Iterator[BufferedReader]:
 
 
 @contextmanager
-def _reading(path: Path) -> Iterator[None]:
+def _translate_read_errors(path: Path) -> Iterator[None]:
+    """Turn an OSError in the `with` block, except FileNotFoundError, into NotAFile or RecordError."""
     try:
         yield
     except FileNotFoundError:
@@ -141,7 +143,8 @@ def writing(path: Path) -> Iterator[None]:
 
 
 @contextmanager
-def _temporary(path: Path, content: bytes) -> Iterator[str]:
+def _write_temporary_file(path: Path, content: bytes) -> Iterator[str]:
+    """Write and sync `content` to a temporary file beside `path`, and yield its name. Remove it if it remains."""
     handle, name = tempfile.mkstemp(prefix=TEMPORARY, dir=path.parent)
     try:
         with open(handle, "wb") as file:

@@ -31,34 +31,37 @@ class Filtering:
         self.hosts = outcomes.in_order(names, history.hosts)
         self._positions = {host: str(position) for position, host in enumerate(self.hosts)}
         self._mode = history.mode
-        self._sections = {id(section): self._of_section(section) for section in history.sections}
+        self._sections = {id(section): self._collect_section_positions(section) for section in history.sections}
 
     def position(self, host: str) -> str:
         return self._positions[host]
 
     def events(self, events: Iterable[Entry]) -> Markup:
         """Return the attributes of an element that shows these steps, checks and gates."""
-        return _attributes(self._reach(events))
+        return _format_attributes(self._collect_positions(events))
 
     def places(self, step: Entry, hosts: Iterable[str]) -> Markup:
         """Return the attributes of an element that shows a step with the same result on several hosts."""
         return self.events({**step, "host": host} for host in hosts)
 
     def section(self, section: SectionHistory) -> Markup:
-        return _attributes(self._sections[id(section)])
+        return _format_attributes(self._sections[id(section)])
 
     def chapter(self, chapter: ChapterHistory) -> Markup:
-        reach = _empty()
+        reach = _create_empty_reach()
         for section in chapter.sections:
             for kind, places in self._sections[id(section)].items():
                 reach[kind].update(places)
-        return _attributes(_complete(reach, chapter.outcome))
+        return _format_attributes(_add_cluster_fallback(reach, chapter.outcome))
 
-    def _of_section(self, section: SectionHistory) -> Reach:
-        return _complete(self._reach(chain(section.steps, section.checks, section.gates)), section.outcome)
+    def _collect_section_positions(self, section: SectionHistory) -> Reach:
+        return _add_cluster_fallback(
+            self._collect_positions(chain(section.steps, section.checks, section.gates)), section.outcome
+        )
 
-    def _reach(self, events: Iterable[Entry]) -> Reach:
-        reach = _empty()
+    def _collect_positions(self, events: Iterable[Entry]) -> Reach:
+        """Return the positions of the hosts that have any of these events, a change, and a failure."""
+        reach = _create_empty_reach()
         for event in events:
             place = self._positions[event["host"]] if event["event"] == "step" else CLUSTER
             reach["all"][place] = None
@@ -67,12 +70,12 @@ class Filtering:
         return reach
 
 
-def _empty() -> Reach:
+def _create_empty_reach() -> Reach:
     return {"all": {}, "changed": {}, "failed": {}}
 
 
-def _complete(reach: Reach, outcome: Outcome) -> Reach:
-    """Add a failure that no event explains, for instance that of a killed kernel."""
+def _add_cluster_fallback(reach: Reach, outcome: Outcome) -> Reach:
+    """Add `CLUSTER` to `reach` for a failure without an event (a killed kernel), or if it is empty. Return it."""
     if outcome.is_failure and not reach["failed"]:
         reach["failed"][CLUSTER] = None
     if not reach["all"]:
@@ -80,6 +83,6 @@ def _complete(reach: Reach, outcome: Outcome) -> Reach:
     return reach
 
 
-def _attributes(reach: Reach) -> Markup:
+def _format_attributes(reach: Reach) -> Markup:
     values = {kind: " ".join(places) for kind, places in reach.items()}
     return Markup("").join(Markup(' data-{}="{}"').format(kind, value) for kind, value in values.items() if value)

@@ -27,7 +27,7 @@ def kind_of(event: Entry, mode: Mode) -> str | None:
 
 
 def result_of(step: Entry) -> tuple[str, ...]:
-    """Return what the results of a step on several hosts must share to be shown once."""
+    """Return a step's label, status, summary and diff. Hosts on which these are equal are shown together."""
     return step["step"], step["status"], step.get("summary", ""), step.get("diff", "")
 
 

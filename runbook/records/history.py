@@ -112,6 +112,7 @@ class ChapterHistory:
             return [section for section in self.sections if id(section) in last or not section.name]
 
         def is_repeated(section: SectionHistory) -> bool:
+            """Return whether a later attempt has run this section again; always False before format 4."""
             later = (other for other in self.sections if other.attempt > section.attempt)
             return self.format >= 4 and any(other.repeats(section) for other in later)
 
@@ -234,8 +235,8 @@ class History:
     def extend(self, entries: Iterable[Entry]) -> None:
         """Add the entries that follow in the journal."""
         for entry in entries:
-            self._add(entry)
-        self._conclude()
+            self._add_entry(entry)
+        self._settle_outcomes()
 
     @property
     def mode(self) -> Mode:
@@ -311,21 +312,21 @@ class History:
         """
         lines: list[str] = []
         for chapter in self.last_runs:
-            if standing := self._standing_of(chapter):
+            if standing := self._get_standing_if_cut_off(chapter):
                 lines += standing
                 continue
             for section in chapter.counted:
                 place = f"section {section.number}: " if section.number else ""
                 lines += [f"{place}{UNKNOWN}: {host}: {label}" for host, label in section.unknown]
-        return lines + self._open_restarts()
+        return lines + self._describe_open_restarts()
 
     @property
     def awaits_rollback(self) -> bool:
         """Whether a rollback is due, and has not ended."""
         return any(restart["failed"] is not None for entry in self.undo_log.values() for restart in entry["restarts"])
 
-    def _open_restarts(self) -> list[str]:
-        """Return a line for each restart that has begun, and has not ended."""
+    def _describe_open_restarts(self) -> list[str]:
+        """Return a line for each restart or rollback in the undo log that has begun and not ended."""
         lines = []
         for host, entry in self.undo_log.items():
             for restart in entry["restarts"]:
@@ -339,17 +340,19 @@ class History:
 
     @property
     def standing(self) -> list[str]:
-        """What the chapters that were cut off have changed by their own account, and what to do next."""
-        return [line for chapter in self.last_runs for line in self._standing_of(chapter)] + self._open_restarts()
+        """The lines in which cut-off chapters state what they changed and what to do next, and the open restarts."""
+        return [
+            line for chapter in self.last_runs for line in self._get_standing_if_cut_off(chapter)
+        ] + self._describe_open_restarts()
 
-    def _standing_of(self, chapter: ChapterHistory) -> Sequence[str]:
+    def _get_standing_if_cut_off(self, chapter: ChapterHistory) -> Sequence[str]:
         if self.stopped or chapter.interruption or chapter.outcome is Outcome.DIED:
             return chapter.standing
         return ()
 
     @property
     def unfinished(self) -> list[str]:
-        """Of `--retry-failed`: a line for each part of the earlier rollout that is still not done, and the way out."""
+        """After `--retry-failed`: a line for each unfinished part of the earlier rollout, and the command to resume."""
         retried = self.inputs.get("retried") or {}
         lines = [f"still unfinished: {part}" for part in retried.get("unfinished", ())]
         return [*lines, f"to finish it, run: runbook apply --resume {retried['record']}"] if lines else []
@@ -431,16 +434,17 @@ class History:
         datetime.fromisoformat(self.started)
         datetime.fromisoformat(self.finished)
 
-    def _add(self, entry: Entry) -> None:
+    def _add_entry(self, entry: Entry) -> None:
+        """Update this history, or one of its chapters or sections, with one journal entry."""
         self.started = self.started or entry["time"]
         self.finished = entry["time"]
         match entry["event"]:
             case "step" | "check" | "gate" | "gate_expected" | "change_started" | "active_check":  # the most frequent
-                self._section(entry).add(entry)
+                self._find_or_begin_section(entry).add(entry)
             case "would_send" | "sent" | "returned":
                 if "text" in entry:
                     self.scripts[entry["script"]] = entry["text"]
-                self._section(entry).add({**entry, "text": self.scripts.get(entry["script"], "")})
+                self._find_or_begin_section(entry).add({**entry, "text": self.scripts.get(entry["script"], "")})
             case "record_opened":
                 self.first_entry = entry
                 self.opened = {name: entry[name] for name in OPENED}
@@ -450,7 +454,7 @@ class History:
                 self.inputs = {name: entry.get(name) for name in (*INPUTS, *FURTHER_INPUTS)}
                 self._begin_attempt(1, entry)
             case "attempt_started":
-                self._conclude()
+                self._settle_outcomes()
                 self.stopped, self.closed, self._is_signalled = None, False, False
                 self.results = []
                 self.conclusion = {}
@@ -475,7 +479,7 @@ class History:
             case "rollback":
                 self.rolled_back_in = len(self.attempts)
             case "standing":
-                self._chapter(entry).standing = entry["lines"]
+                self._find_or_begin_chapter(entry).standing = entry["lines"]
             case "chosen":
                 self.choices.setdefault(entry["chapter"], {})[entry["name"]] = entry["value"]
             case "record_closed":
@@ -483,7 +487,7 @@ class History:
             case "stopped":
                 self.stopped, self._is_signalled = entry["reason"], entry.get("interrupted", False)
             case "interrupted":
-                self._chapter(entry).set_interruption(entry["reason"])
+                self._find_or_begin_chapter(entry).set_interruption(entry["reason"])
             case "note":
                 lock_notes.add(self.notes, entry["text"])
                 self.note_levels[entry["text"]] = entry.get("level", "note")
@@ -503,27 +507,28 @@ class History:
                 )
                 self._add_reason(entry.get("reason"))
             case "chapter_finished":
-                chapter = self._chapter(entry)
+                chapter = self._find_or_begin_chapter(entry)
                 chapter.outcome, chapter.finished = Outcome(entry["outcome"]), True
                 chapter.reason, chapter.seconds = entry.get("reason"), entry.get("seconds")
                 chapter.not_run = entry.get("not_run", chapter.not_run)
                 chapter.set_interruption(entry.get("interruption"))
             case "section_skipped" if entry.get("outside", entry["reason"].startswith("outside")):  # format 3: no flag
-                chapter = self._chapter(entry)
+                chapter = self._find_or_begin_chapter(entry)
                 chapter.not_run = [*(chapter.not_run or ()), entry["section"]]
             case "section_started":
-                chapter = self._chapter(entry)
+                chapter = self._find_or_begin_chapter(entry)
                 section = SectionHistory(entry["section"] or "", entry["title"], chapter.mode, started=entry["time"])
                 section.attempt, section.call = chapter.attempt, entry.get("call", "")
                 chapter.sections.append(section)
             case "section_finished":
-                section = self._section(entry)
+                section = self._find_or_begin_section(entry)
                 section.outcome, section.error = Outcome(entry["outcome"]), entry.get("error")
                 section.seconds = entry["seconds"]
                 section.failure = entry.get("failure", {})
                 section.drift = entry.get("drift", section.error if section.outcome is Outcome.DRIFT else None)
 
     def _begin_attempt(self, number: int, entry: Entry) -> None:
+        """Append an attempt, and store the reason, the parameter source and the choices in its first entry."""
         who = (entry["operator"], entry["commit"], entry["dirty"])
         self.attempts.append(Attempt(number, entry["time"], *who, entry.get("accepted", ())))
         self._add_reason(entry.get("reason") or (entry.get("options") or {}).get("reason"))
@@ -538,7 +543,7 @@ class History:
             self.reasons.append(reason)
 
     def _begin_chapter(self, chapter: ChapterHistory) -> ChapterHistory:
-        """Add a run of a chapter. It takes the place of the run in an earlier attempt."""
+        """Add a run of a chapter, and return it. It replaces the run of an earlier attempt, and takes its sections."""
         chapter.attempt, chapter.format = len(self.attempts) or 1, self.format
         for position, earlier in enumerate(self.chapters):
             if earlier.number == chapter.number and earlier.attempt < chapter.attempt:
@@ -548,17 +553,18 @@ class History:
         self.chapters.append(chapter)
         return chapter
 
-    def _conclude(self) -> None:
+    def _settle_outcomes(self) -> None:
+        """Set the outcome of unfinished chapters. Since format 8, also settle reruns, notebook names and the mode."""
         for chapter in self.chapters:
             if not chapter.finished:
                 chapter.conclude()
         if self.format >= 8:
             reruns.mark_superseded(self.chapters)
             reruns.name_notebooks(self.chapters)
-            self._describe_by_runs()
+            self._adopt_settings_of_runs()
 
-    def _describe_by_runs(self) -> None:
-        """Set the mode and the parameters of the record to those of its runs, if people have begun them."""
+    def _adopt_settings_of_runs(self) -> None:
+        """Set the record's mode and parameters to those of its runs, if these were started by hand."""
         runs = [chapter for chapter in self.chapters if "parameters" in chapter.started]
         if not runs or not self.opened:
             return
@@ -567,16 +573,17 @@ class History:
         self.parameter_sources[len(self.attempts)] = started["parameter_source"]
         self._machines = None
 
-    def _chapter(self, entry: Entry) -> ChapterHistory:
-        """Return the run that an entry names, or else the last one of its chapter. Several can be open at once."""
+    def _find_or_begin_chapter(self, entry: Entry) -> ChapterHistory:
+        """Return the run that an entry names, else its chapter's last run in this attempt. Add one if there is none."""
         for chapter in reversed(self.chapters):
             is_named = chapter.number == entry["chapter"] and entry.get("run", chapter.run) == chapter.run
             if is_named and chapter.attempt == (len(self.attempts) or 1):
                 return chapter
         return self._begin_chapter(ChapterHistory(entry["chapter"], entry.get("title", "")))
 
-    def _section(self, entry: Entry) -> SectionHistory:
-        chapter, number = self._chapter(entry), entry["section"] or ""
+    def _find_or_begin_section(self, entry: Entry) -> SectionHistory:
+        """Return the section to which an entry belongs. Append an untitled one for an entry between sections."""
+        chapter, number = self._find_or_begin_chapter(entry), entry["section"] or ""
         last = chapter.sections[-1] if chapter.sections else None
         is_ended_cell = last is not None and not last.number and last.seconds is not None
         if last is None or is_ended_cell or (last.number, last.attempt) != (number, chapter.attempt):

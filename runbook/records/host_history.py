@@ -1,4 +1,4 @@
-"""What has changed on some hosts, across records: `runbook record list --changed`."""
+"""List the changes on some hosts across records: `runbook record list --changed`."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ class ChangingRun:
     reason: str | None = None
 
     def row(self) -> dict[str, Any]:
-        """Return it as JSON values."""
+        """Return the attempt and its changes as JSON values."""
         return asdict(self)
 
     def lines(self) -> Iterator[Line]:
-        """Yield who has run it and from which parameters, who has approved what, and each change."""
+        """Yield the lines with the attempt's operator, reason, parameters and approvals, then one for each change."""
         attempt = f", attempt {self.attempt}" if self.attempt > 1 else ""
         yield Line(f"{self.record}{attempt}: by {self.operator}", style="bold", literal=True)
         if self.reason:
@@ -73,20 +73,26 @@ class ChangeFilter:
     until: datetime | None = None
 
     def runs(self, history: History) -> list[ChangingRun]:
-        """Return the attempts of a record that have such changes."""
+        """Return the attempts of a record that have changes which pass this filter, with those changes."""
         runs = []
         for attempt in history.attempts:
-            run = _run_of(history, attempt)
+            run = _build_empty_run(history, attempt)
             for chapter in history.chapters:
-                self._add(run, history, chapter)
+                self._add_chapter_changes(run, history, chapter)
             run.changes.sort(key=lambda change: change.time)
             if run.changes:
                 runs.append(run)
         return runs
 
-    def _add(self, run: ChangingRun, history: History, chapter: ChapterHistory) -> None:
+    def _add_chapter_changes(self, run: ChangingRun, history: History, chapter: ChapterHistory) -> None:
+        """Add a chapter's changes that pass this filter to `run` and, if there are any, the approvals for its hosts."""
         sections = [section for section in chapter.sections if section.attempt == run.attempt]
-        changes = [change for section in sections for change in _changes(history, section) if self._includes(change)]
+        changes = [
+            change
+            for section in sections
+            for change in _list_section_changes(history, section)
+            if self._is_selected(change)
+        ]
         if not changes:
             return
         run.changes += changes
@@ -96,14 +102,15 @@ class ChangeFilter:
                 fields = ("name", "time", "by", "second", "how", "reason")
                 run.approvals.append({name: gate.get(name) for name in fields})
 
-    def _includes(self, change: HostChange) -> bool:
+    def _is_selected(self, change: HostChange) -> bool:
         moment = datetime.fromisoformat(change.time)
         if (self.since and moment < self.since) or (self.until and moment >= self.until):
             return False
         return not self.hosts or any(host in self.hosts for host in change.hosts)
 
 
-def _run_of(history: History, attempt: Attempt) -> ChangingRun:
+def _build_empty_run(history: History, attempt: Attempt) -> ChangingRun:
+    """Return the ChangingRun of an attempt, still without changes and approvals."""
     return ChangingRun(
         record=history.opened["record"],
         site=history.opened["site"],
@@ -116,15 +123,15 @@ def _run_of(history: History, attempt: Attempt) -> ChangingRun:
     )
 
 
-def _in_one_line(execution: Execution) -> str:
+def _format_command_line(execution: Execution) -> str:
     """Return the whole command of an operator, or else the main lines."""
     if execution.step != OWN_COMMAND:
         return "; ".join(execution.main_lines)
     return "; ".join(execution.text.rpartition(MAIN)[2].strip().splitlines())
 
 
-def _changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
-    """Yield the changes of a section, those that failed midway or have no result, and what ran apart from a step."""
+def _list_section_changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
+    """Yield a section's changes, including those that failed midway or have no result, and scripts outside steps."""
     for step in section.steps:
         has_failed = step["status"] in (Status.FAILED, Status.UNREACHABLE)
         was_begun = bool(step.get("attempted") or section.executions_of(step, [step["host"]]))
@@ -138,7 +145,7 @@ def _changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
     for execution in section.executions.unclaimed:
         is_on_host = execution.host in history.hosts and execution.stage in (ExecutionStage.SENT, ExecutionStage.ENDED)
         if is_on_host and (execution.host, execution.step) not in unfinished:
-            summary = _in_one_line(execution)
+            summary = _format_command_line(execution)
             yield HostChange(
                 execution.time, section.number, (execution.host,), execution.step, execution.verdict, summary
             )

@@ -50,12 +50,12 @@ class DriftBar(NamedTuple):
 
 def rows(outputs: Path) -> list[RecordRow]:
     """Return a row for each record in a directory, closed or not, oldest first."""
-    return listing.rows(outputs, _known(outputs))
+    return listing.rows(outputs, _read_cached_rows(outputs))
 
 
 def write(outputs: Path) -> None:
     """Write the index of the records in a directory. Raises RecordError if that is not possible."""
-    with _locked(outputs):
+    with _lock_directory(outputs):
         closed = [row for row in rows(outputs) if row.closed and not row.problem]
         files.replace(outputs / INDEX, render(closed).encode())
 
@@ -70,7 +70,7 @@ def render(closed: Sequence[RecordRow]) -> str:
     data = msgspec.json.encode(closed).decode().replace("<", "\\u003c")
     return templates.render(
         "index",
-        rows=[(row, _seconds(row)) for row in reversed(closed)],
+        rows=[(row, _compute_duration(row)) for row in reversed(closed)],
         sites=sites,
         modes=sorted({row.mode for row in closed}),
         outcomes=sorted({row.outcome_text for row in closed}),
@@ -87,11 +87,11 @@ def trend(closed: Sequence[RecordRow], site: str) -> list[DriftBar]:
     return [DriftBar(row, 100 * row.drift / most if most else 0.0) for row in verified]
 
 
-def _seconds(row: RecordRow) -> float:
+def _compute_duration(row: RecordRow) -> float:
     return (datetime.fromisoformat(row.finished) - datetime.fromisoformat(row.started)).total_seconds()
 
 
-def _known(outputs: Path) -> dict[str, RecordRow]:
+def _read_cached_rows(outputs: Path) -> dict[str, RecordRow]:
     """Return the rows of a directory's index by record name; empty if it is missing or from another version."""
     try:
         data = DATA.search(files.read(outputs / INDEX))
@@ -102,7 +102,7 @@ def _known(outputs: Path) -> dict[str, RecordRow]:
 
 
 @contextmanager
-def _locked(outputs: Path) -> Iterator[None]:
+def _lock_directory(outputs: Path) -> Iterator[None]:
     """Lock the directory, so that two processes that write the index do not drop each other's record."""
     handle = os.open(outputs, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

@@ -117,26 +117,27 @@ def rows(outputs: Path, known: Mapping[str, RecordRow]) -> list[RecordRow]:
 
     `known` has cached rows by record name. A cached row is reused if the record's seal is unchanged.
     """
-    return [_row(directory, known.get(directory.name)) for directory in record.all_of(outputs)]
+    return [_read_row(directory, known.get(directory.name)) for directory in record.all_of(outputs)]
 
 
-def _row(directory: Path, known: RecordRow | None) -> RecordRow:
+def _read_row(directory: Path, known: RecordRow | None) -> RecordRow:
+    """Return a record's row: `known` if the seal is unchanged, else read afresh. An error becomes its `problem`."""
     name, closed, seal = directory.name, os.path.lexists(directory / RECORD), ""
     try:
         with suppress(FileNotFoundError):
             seal = files.read(directory / SEAL).decode().partition(" ")[0]
         if closed and known is not None and seal and known.seal == seal:
             return known
-        data = files.read(directory / RECORD) if closed else _derived(directory)
-        return _of_content(name, from_json(data, _ListedRecord), closed, seal)
+        data = files.read(directory / RECORD) if closed else _derive_record_json(directory)
+        return _build_row(name, from_json(data, _ListedRecord), closed, seal)
     except RecordError as error:
         return RecordRow(record=name, closed=closed, problem=error.message)
     except (OSError, *MALFORMED) as error:
         return RecordRow(record=name, closed=closed, problem=f"{directory / RECORD}: cannot be read: {error}")
 
 
-def _derived(directory: Path) -> bytes:
-    """Return what `record.json` would contain if the record were closed now."""
+def _derive_record_json(directory: Path) -> bytes:
+    """Return the content that `record.json` would have if the record were closed now."""
     try:
         text = files.read(directory / journal.NAME)
     except FileNotFoundError as error:
@@ -144,7 +145,8 @@ def _derived(directory: Path) -> bytes:
     return record_json.derive(record.history_of(directory, text), text, {}, None)
 
 
-def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> RecordRow:
+def _build_row(name: str, content: _ListedRecord, closed: bool, seal: str) -> RecordRow:
+    """Return the row for the content of a `record.json`, with its drift counted and its hosts collected."""
     sections = [section for chapter in content.chapters for section in chapter.sections]
     steps = [step for section in sections for step in section.steps]
     verified = [
@@ -152,7 +154,7 @@ def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> R
         for chapter in content.chapters
         if _counts_drift(chapter.number, chapter.mode or content.mode, chapter.superseded)
     ]
-    drift = sum(_drift(section) for chapter in verified for section in chapter.sections)
+    drift = sum(_count_differences(section) for chapter in verified for section in chapter.sections)
     has_operation = any(not is_chapter_number(chapter.number) for chapter in content.chapters)
     # A `verify` that died before its first chapter must not vanish from the chart.
     is_empty_verify = content.mode == Mode.VERIFY and not (content.chapters or content.scope.operation)
@@ -185,7 +187,7 @@ def _counts_drift(number: str, mode: str, superseded: bool) -> bool:
     return is_chapter_number(number) and mode == Mode.VERIFY and not superseded
 
 
-def _drift(section: _ListedSection) -> int:
+def _count_differences(section: _ListedSection) -> int:
     """Return the number of differences: steps that differ, or 1 for drift without such a step."""
     steps = sum(step.status in DIFFERING for step in section.steps)
     return steps or int(section.outcome == Outcome.DRIFT)
@@ -241,22 +243,24 @@ def contains(directory: Path, text: str) -> bool:
     except (OSError, RecordError):
         return False
     folded = text.casefold()
-    return any(folded in value.casefold() for entry in journal.entries(content) for value in _searched_texts(entry))
+    return any(
+        folded in value.casefold() for entry in journal.entries(content) for value in _list_searchable_texts(entry)
+    )
 
 
-def _searched_texts(entry: journal.Entry) -> Iterator[str]:
+def _list_searchable_texts(entry: journal.Entry) -> Iterator[str]:
     if "parameters" not in entry:
-        yield from _texts(entry)
+        yield from _walk_strings(entry)
         return
-    yield from _texts(entry.get("reason"))
+    yield from _walk_strings(entry.get("reason"))
     if isinstance(options := entry.get("options"), dict):
-        yield from _texts(options.get("reason"))
+        yield from _walk_strings(options.get("reason"))
 
 
-def _texts(value: object) -> Iterator[str]:
+def _walk_strings(value: object) -> Iterator[str]:
     """Yield each text in a JSON value, without the names of fields."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict | list):
         for part in value.values() if isinstance(value, dict) else value:
-            yield from _texts(part)
+            yield from _walk_strings(part)

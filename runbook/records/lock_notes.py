@@ -16,7 +16,7 @@ def taken(reason: str) -> str:
 
 
 def add(notes: list[str], text: str) -> None:
-    """Append a note to those of a record. One made by `taken` replaces the last one that it outdates."""
+    """Append `text` to `notes`. If `taken` made it, first remove the last matching note that `missing` made."""
     outdated = missing(text.removeprefix(_TAKEN))
     if text.startswith(_TAKEN) and outdated in notes:
         del notes[max(position for position, note in enumerate(notes) if note == outdated)]

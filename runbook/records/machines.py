@@ -18,7 +18,7 @@ class Machines:
 
     @classmethod
     def of(cls, parameters: Mapping[str, Any]) -> Machines:
-        """Return those of the parameters in a record."""
+        """Return the hosts and roles in the parameters of a record."""
         roles = {host["name"]: host.get("roles", ()) for host in parameters["hosts"]}
         return cls(roles, (parameters.get("mysql") or {}).get("host"))
 
@@ -29,14 +29,14 @@ class Machines:
         if named := step.get("machines"):
             return list(named)
         if step["host"] == "mysql":
-            return [self.mysql] if self.mysql else self._having("mesos_slave")[:1]
+            return [self.mysql] if self.mysql else self._list_hosts_with_role("mesos_slave")[:1]
         if step["host"] == "registry":
-            return self._having("registry")
+            return self._list_hosts_with_role("registry")
         return []
 
     def of_earlier_step(self, step: Entry) -> Sequence[str]:
-        """The same for a record before format 6, in which only the label names the slave of a drain."""
+        """Return the machines of a step in a record before format 6, where only the label names a drained slave."""
         return self.of_step(step) or [word for word in step["step"].split() if word in self.roles]
 
-    def _having(self, role: str) -> list[str]:
+    def _list_hosts_with_role(self, role: str) -> list[str]:
         return [name for name, roles in self.roles.items() if role in roles]

@@ -87,6 +87,7 @@ def _encode_bytes(value: bytes) -> str:
 
 
 def _round_number(text: str) -> float | None:
+    """Parse a JSON number as JavaScript would write it back: an int if it is whole, None if it is not finite."""
     number = float(text)
     if not math.isfinite(number):
         return None
@@ -96,7 +97,7 @@ def _round_number(text: str) -> float | None:
 
 
 def _join_streams(outputs: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return the outputs, with consecutive texts of the same stream as one."""
+    """Return the outputs with consecutive texts of one stream merged into the first, which is changed in place."""
     joined: list[dict[str, Any]] = []
     for output in outputs:
         last = joined[-1] if joined else {}

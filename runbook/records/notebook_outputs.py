@@ -75,7 +75,7 @@ def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
     path = next((path for name in names for path in sorted(directory.glob(name))), None)
     if path is None:
         return Outputs()
-    cells, problem = _cells(path)
+    cells, problem = _read_cells(path)
     outputs = Outputs(path.relative_to(directory).as_posix(), problem)
     for cell in cells:
         position = next((index for index, section in enumerate(chapter.sections) if cell.ran(section)), None)
@@ -85,17 +85,18 @@ def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
     return outputs
 
 
-def _cells(path: Path) -> tuple[list[_Cell], str]:
+def _read_cells(path: Path) -> tuple[list[_Cell], str]:
     """Return the cells that were run and an empty text, or no cells and the reason why the notebook cannot be read."""
     try:
-        return list(_run_cells(nbformat.reads(files.read(path).decode(), as_version=4))), ""
+        return list(_list_executed_cells(nbformat.reads(files.read(path).decode(), as_version=4))), ""
     except RecordError as error:
         return [], error.message
     except (*MALFORMED, nbformat.ValidationError) as error:  # a damaged notebook must not prevent the report
         return [], f"{path.name} cannot be read: {type(error).__name__}"
 
 
-def _run_cells(notebook: NotebookNode) -> Iterator[_Cell]:
+def _list_executed_cells(notebook: NotebookNode) -> Iterator[_Cell]:
+    """Yield each code cell that papermill or JupyterLab has run, with its times and pictures."""
     for cell in notebook.cells:
         papermill, jupyterlab = (cell.metadata.get(name, {}) for name in ("papermill", "execution"))
         began = papermill.get("start_time") or jupyterlab.get("iopub.execute_input")
@@ -103,10 +104,11 @@ def _run_cells(notebook: NotebookNode) -> Iterator[_Cell]:
         if cell.cell_type == "code" and began and ended:
             started = datetime.fromisoformat(began)
             started = started.replace(microsecond=started.microsecond // 1000 * 1000)  # as precise as the journal
-            yield _Cell(started, datetime.fromisoformat(ended), tuple(_pictures(cell)))
+            yield _Cell(started, datetime.fromisoformat(ended), tuple(_extract_pictures(cell)))
 
 
-def _pictures(cell: NotebookNode) -> Iterator[Picture]:
+def _extract_pictures(cell: NotebookNode) -> Iterator[Picture]:
+    """Yield a cell's SVG, PNG and HTML outputs, except HTML that the report draws from the journal."""
     title = cell.source.strip().splitlines()[-1] if cell.source.strip() else ""
     for output in cell.outputs:
         data: dict[str, Any] = output.get("data", {})

@@ -54,7 +54,7 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
 
     try:
         command = settings.environment().get(VARIABLE) or of_site or settings.load().notify
-        problem = _deliver(command, directory.absolute(), outcome) if command else None
+        problem = _deliver_notification(command, directory.absolute(), outcome) if command else None
     except (ParameterError, OSError, ValueError) as error:
         problem = str(error)
     if problem:
@@ -62,7 +62,7 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
 
 
 def send_failure(site: str, reason: str, note: Callable[[str], None], of_site: str | None = None) -> None:
-    """Like `send`, for a failure that has no record.
+    """Run the notification command, if there is one, for a failure that has no record.
 
     The command gets a temporary directory with a `record.json` that has the summary's fields, so that it needs no
     second way to read.
@@ -70,22 +70,23 @@ def send_failure(site: str, reason: str, note: Callable[[str], None], of_site: s
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     summary = {"outcome": Outcome.FAILED, "changed": 0, "would_change": 0, "failed": 1, "record": None, "site": site}
     summary |= {"mode": "timer", "stopped": reason, "operator": operator(), "started": now, "finished": now}
-    with tempfile.TemporaryDirectory(prefix="runbook-failure-", dir=_scratch()) as directory:
+    with tempfile.TemporaryDirectory(prefix="runbook-failure-", dir=_choose_temporary_directory()) as directory:
         Path(directory, "record.json").write_text(json.dumps(summary, indent=2) + "\n", encoding="utf-8")
         send(Path(directory), Outcome.FAILED, note, of_site)
 
 
-def _deliver(command: str, directory: Path, outcome: str) -> str | None:
-    """Run a command, or mail an outcome that needs attention. Return what went wrong."""
+def _deliver_notification(command: str, directory: Path, outcome: str) -> str | None:
+    """Run a command or, for `mailto:`, mail an outcome that needs attention. Return an error message, or None."""
     words = words_of(command)
     if not command.startswith(MAILTO):
-        return _run([*words, str(directory), outcome])
+        return _run_command([*words, str(directory), outcome])
     if outcome in _UNEVENTFUL:
         return None
-    return _run(words, _mail(",".join(notify_syntax.split(command)), directory, outcome))
+    return _run_command(words, _build_mail(",".join(notify_syntax.split(command)), directory, outcome))
 
 
-def _mail(addresses: str, directory: Path, outcome: str) -> bytes:
+def _build_mail(addresses: str, directory: Path, outcome: str) -> bytes:
+    """Return the mail about a record: the first headline in the subject, and its briefing in the body."""
     from email.message import EmailMessage
 
     summary = json.loads((directory / "record.json").read_bytes())
@@ -108,7 +109,7 @@ def _mail(addresses: str, directory: Path, outcome: str) -> bytes:
 
 
 def _read_record(directory: Path) -> tuple[list[str], list[str]]:
-    """Return the headlines of a record, and its briefing. One that cannot be read must not hold back the alarm."""
+    """Return a record's headlines and briefing. If it is unreadable, return the error instead, so the alarm is sent."""
     from runbook.records import journal, record
     from runbook.records.briefing import news
     from runbook.records.briefing.shown import ShownRecord
@@ -122,16 +123,18 @@ def _read_record(directory: Path) -> tuple[list[str], list[str]]:
         return [], [f"the record cannot be shown: {error}"]
 
 
-def _scratch() -> str | None:
-    """Return the directory for temporary files. It is in memory where possible: the news may be a full disk."""
+def _choose_temporary_directory() -> str | None:
+    """Return /dev/shm if it is writable, else None for the default: the alarm may be about a full disk."""
     if os.access("/dev/shm", os.W_OK):
         return "/dev/shm"
     return None
 
 
-def _run(command: list[str], stdin: bytes = b"") -> str | None:
-    """Run a command for up to `DEADLINE` seconds, and return what went wrong."""
-    with tempfile.TemporaryFile(dir=_scratch()) as output:  # a pipe would wait for processes that are left behind
+def _run_command(command: list[str], stdin: bytes = b"") -> str | None:
+    """Run a command, and kill it after `DEADLINE` seconds. Return an error message, or None on success."""
+    with tempfile.TemporaryFile(
+        dir=_choose_temporary_directory()
+    ) as output:  # a pipe would wait for processes that are left behind
         process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
         )

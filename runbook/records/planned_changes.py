@@ -1,4 +1,4 @@
-"""How many changes a plan shows, although several sections may list the same one."""
+"""Count the changes of a plan, each once, although several sections may list the same one."""
 
 from __future__ import annotations
 

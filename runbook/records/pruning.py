@@ -46,7 +46,7 @@ class Pruning:
             removable.append(directory)
         names = [directory.name for directory in removable]
         for directory in reversed(present) if removable else ():  # newest first: keeping one record may keep another
-            if directory not in removable and (plan := _plan_of(directory)) in names[: len(removable)]:
+            if directory not in removable and (plan := _read_plan_name(directory)) in names[: len(removable)]:
                 del removable[names.index(plan) :]
                 obstacle = (
                     f"{outputs / plan}: the reviewed plan of {directory.name}: this record and later ones are kept"
@@ -71,7 +71,7 @@ class Pruning:
             ) from error
 
 
-def _plan_of(directory: Path) -> str:
+def _read_plan_name(directory: Path) -> str:
     """Return the name of the reviewed plan that a record applied; empty if it has none or cannot be read."""
     try:
         return str((record.history_of(directory).inputs["plan"] or {}).get("record", ""))

@@ -74,9 +74,9 @@ def select(sql: str, directories: Iterable[Path]) -> QueryResult:
     with duckdb.connect(":memory:") as connection:
         connection.execute("CREATE TABLE events (record VARCHAR, entry JSON)")
         for directory in directories:
-            _load(connection, directory)
+            _load_journal(connection, directory)
         for table, columns in TABLES.items():
-            connection.execute(_view(table, columns))
+            connection.execute(_build_table_sql(table, columns))
         connection.execute(_MODE_OF_RUNS)
         for setting in ("enable_external_access", "python_enable_replacements", "autoinstall_known_extensions"):
             connection.execute(f"SET {setting} = false")
@@ -90,8 +90,8 @@ def select(sql: str, directories: Iterable[Path]) -> QueryResult:
             raise RecordError(str(error), hint) from error
 
 
-def _load(connection: duckdb.DuckDBPyConnection, directory: Path) -> None:
-    """Copy a journal. Incomplete lines, as after a power loss, are left out."""
+def _load_journal(connection: duckdb.DuckDBPyConnection, directory: Path) -> None:
+    """Insert a record's journal into the table `events`. Incomplete lines, as after a power loss, are left out."""
     try:
         text = files.read(directory / journal.NAME).decode(errors="replace")
     except FileNotFoundError:
@@ -102,16 +102,16 @@ def _load(connection: duckdb.DuckDBPyConnection, directory: Path) -> None:
     )
 
 
-def _view(table: str, columns: Mapping[str, str]) -> str:
-    """Return the SQL for the table of one kind of event. `table` and `columns` are not escaped."""
+def _build_table_sql(table: str, columns: Mapping[str, str]) -> str:
+    """Return the SQL that creates the table for one kind of event. `table` and `columns` are not escaped."""
     event = _EVENTS.get(table, table.removesuffix("s"))
     fields = (
-        name if name == "record" else f"""{_value(name)}::{kind or "VARCHAR"} AS "{name}" """
+        name if name == "record" else f"""{_build_field_sql(name)}::{kind or "VARCHAR"} AS "{name}" """
         for name, kind in columns.items()
     )
     return f"CREATE TABLE {table} AS SELECT {', '.join(fields)} FROM events WHERE entry->>'event' = '{event}'"
 
 
-def _value(name: str) -> str:
+def _build_field_sql(name: str) -> str:
     """Return the SQL for a field of an entry, which older records may have under another name."""
     return f"coalesce({', '.join(f'(entry->>{key!r})' for key in (name, *records.FORMER_FIELDS.get(name, ())))})"

@@ -133,18 +133,18 @@ def source() -> tuple[str | None, bool | None]:
     if (stamp := here.with_name("commit.json")).is_file():  # setup.py writes it into a wheel
         built = json.loads(stamp.read_bytes())
         return built["commit"], built["dirty"]
-    return _commit_of(here)
+    return _read_git_state(here)
 
 
 def parameter_source(site: Site) -> dict[str, Any]:
     """Return the journal field with the git commit of a site's parameters, and whether they differ from it."""
     file = Path(site.file).resolve()  # of a link, git knows only where it points
-    commit, dirty = _commit_of(file, *(path.resolve() for path in site.app_paths), only_these=True)
+    commit, dirty = _read_git_state(file, *(path.resolve() for path in site.app_paths), only_these=True)
     return {"parameter_source": {"file": str(site.file), "commit": commit, "dirty": dirty}}
 
 
-def _commit_of(file: Path, *others: Path, only_these: bool = False) -> tuple[str | None, bool | None]:
-    """Return the commit of the repository that has a file, and whether its files, or `only_these`, differ from it."""
+def _read_git_state(file: Path, *others: Path, only_these: bool = False) -> tuple[str | None, bool | None]:
+    """Return the commit of a file's repository and whether it is dirty (`only_these`: in these files), or two Nones."""
 
     def git(*command: object) -> str:
         arguments = ["git", "--no-optional-locks", "--literal-pathspecs", "-C", str(file.parent), *map(str, command)]
@@ -238,7 +238,7 @@ def history_of(directory: Path, text: bytes | None = None) -> History:
             directory, journal.read(directory / journal.NAME) if text is None else journal.entries(text)
         )
     except FileNotFoundError as error:
-        raise _damaged(directory, "missing") from error
+        raise _build_damage_error(directory, "missing") from error
 
 
 def history_from(directory: Path, entries: Iterable[Entry]) -> History:
@@ -246,12 +246,12 @@ def history_from(directory: Path, entries: Iterable[Entry]) -> History:
     try:
         history = History.of(entries)
         if not history.opened:
-            raise _damaged(directory, "the first entry is missing")
+            raise _build_damage_error(directory, "the first entry is missing")
         history.validate()
     except MALFORMED as error:
-        raise _damaged(directory, f"cannot be read: {error!r}") from error
+        raise _build_damage_error(directory, f"cannot be read: {error!r}") from error
     return history
 
 
-def _damaged(directory: Path, problem: str) -> RecordError:
+def _build_damage_error(directory: Path, problem: str) -> RecordError:
     return RecordError(f"{directory / journal.NAME}: {problem}", f"run: runbook record verify {directory}")

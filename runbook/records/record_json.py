@@ -49,7 +49,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "record": opened["record"],
         "site": opened["site"],
         "mode": opened["mode"],
-        **(_since_format_4(history) if history.format >= 4 else {}),
+        **(_build_format_4_fields(history) if history.format >= 4 else {}),
         "stopped": history.stopped,
         **({"interrupted": history.interruption is not None} if history.format >= 7 else {}),
         "operator": opened["operator"],
@@ -66,7 +66,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
             host["name"]: {"address": host["address"], "versions": history.versions.get(host["name"], {})}
             for host in opened["parameters"]["hosts"]
         },
-        "chapters": [_chapter(chapter, history, hashes) for chapter in history.chapters],
+        "chapters": [_describe_chapter(chapter, history, hashes) for chapter in history.chapters],
         "notes": history.notes,
         "parameters": opened["parameters"],
         **{name: opened[name] for name in ("routes",) if name in opened},
@@ -83,7 +83,7 @@ def seal(data: bytes) -> bytes:
     return f"{sha256(data)}  {record.RECORD}\n".encode()
 
 
-def _since_format_4(history: History) -> dict[str, Any]:
+def _build_format_4_fields(history: History) -> dict[str, Any]:
     expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(history.sections)]
     optional = {"plan": history.inputs["plan"], "retried": history.inputs["retried"], "expected_gates": expected}
     optional["active_checks"] = list_active_checks(history.sections)  # no record before format 8 has any
@@ -104,7 +104,8 @@ def _describe_run(chapter: ChapterHistory, history: History, hashes: Mapping[str
     return fields
 
 
-def _chapter(chapter: ChapterHistory, history: History, hashes: Mapping[str, str]) -> dict[str, Any]:
+def _describe_chapter(chapter: ChapterHistory, history: History, hashes: Mapping[str, str]) -> dict[str, Any]:
+    """Return a chapter's entry in `record.json`, with the fields and the wording of the record's format."""
     form = history.format
     words = WORDS[form]
     resumed = len(history.attempts) > 1
@@ -117,13 +118,14 @@ def _chapter(chapter: ChapterHistory, history: History, hashes: Mapping[str, str
         "seconds": chapter.seconds,
         **({"not_run": chapter.not_run} if form >= 4 and chapter.not_run is not None else {}),
         "sections": [
-            {**({"attempt": section.attempt} if resumed else {}), **_section(section, words)}
+            {**({"attempt": section.attempt} if resumed else {}), **_describe_section(section, words)}
             for section in chapter.sections
         ],
     }
 
 
-def _section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any]:
+def _describe_section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any]:
+    """Return a section's entry in `record.json`. `words`: the wording of the record's format."""
     unknown = [{"host": host, "step": label, "status": UNKNOWN} for host, label in section.unknown]
     return {
         "number": section.number,
@@ -135,12 +137,12 @@ def _section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any
             {name: step[name] for name in ("host", "machines", "step", "status", "summary") if name in step}
             for step in section.steps
         ],
-        "checks": [_check(check, words) for check in section.checks],
+        "checks": [_describe_check(check, words) for check in section.checks],
         "gates": [{name: gate[name] for name in GATE if name in gate} for gate in section.gates],
         **({"unknown": unknown} if unknown else {}),
     }
 
 
-def _check(check: Entry, words: Mapping[str, str]) -> dict[str, Any]:
+def _describe_check(check: Entry, words: Mapping[str, str]) -> dict[str, Any]:
     skipped = {words.get("evaluated", "evaluated"): False} if verdict(check) is Verdict.NOT_EVALUATED else {}
     return {"name": check["name"], "holds": check["holds"], **skipped}

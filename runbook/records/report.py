@@ -49,7 +49,7 @@ def render(directory: Path, history: History) -> str:
     return templates.render(
         "report",
         summary=summary,
-        placeholders=_placeholders(summary),
+        placeholders=_explain_placeholders(summary),
         links=shown.links,
         history=history,
         opened=history.opened,
@@ -67,26 +67,26 @@ def render(directory: Path, history: History) -> str:
         timelines=timelines(history),
         frame_style=templates.read("frame.css"),
         columns=COLUMNS,
-        changes_by_id=lambda section: _changes_by_id(section, history.hosts, shown.links),
+        changes_by_id=lambda section: _group_changes_by_id(section, history.hosts, shown.links),
         folded=folded,
         status_table=status_table,
         totals=totals,
         names=lambda hosts: first(hosts, COLUMNS),
         diff_lines=diff_lines,
         verdict=outcomes.verdict_text,
-        verdicts=_verdicts(history),
+        verdicts=_count_verdicts(history),
         in_order=outcomes.in_order,
         flat=chain.from_iterable,
     )
 
 
-def _placeholders(summary: Sequence[Line]) -> list[str]:
-    """Return a sentence for each word of the summary that a reader of the page cannot know."""
+def _explain_placeholders(summary: Sequence[Line]) -> list[str]:
+    """Return a sentence that explains each placeholder, such as RECORD, that occurs in the summary."""
     text = " ".join(line.text for line in summary)
     return [f"`{word}` {meaning}." for word, meaning in _PLACEHOLDERS.items() if word in text]
 
 
-def _verdicts(history: History) -> Counter[str]:
+def _count_verdicts(history: History) -> Counter[str]:
     """Count the checks of `History.counts` by their `verdict_text`."""
     sections = (section for chapter in history.chapters for section in chapter.counted)
     return Counter(outcomes.verdict_text(check) for section in sections for check in section.checks)
@@ -97,7 +97,7 @@ def changes(section: SectionHistory, order: Sequence[str]) -> list[tuple[Entry, 
     return list(alike(filter(is_notable, section.steps), order))
 
 
-def _changes_by_id(
+def _group_changes_by_id(
     section: SectionHistory, order: Sequence[str], links: Links
 ) -> dict[str, list[tuple[Entry, list[str]]]]:
     """Group `changes` by their id, so that a link to a step leads to its results on all hosts."""

@@ -1,4 +1,4 @@
-"""What follows for a record if a person runs a chapter several times, as in `runbook open`.
+"""Decide which runs count if a person runs a chapter several times in one record, as in `runbook open`.
 
 Each run has its own mode, parameters and notebook. These functions decide which runs count for the outcome, and which
 one describes the record. They apply since format 8.
@@ -66,7 +66,7 @@ def _list_troubles(run: Run) -> list[SectionHistory]:
 
 
 def _is_settled(section: SectionHistory, later: Sequence[Run]) -> bool:
-    """Return whether a later run has repeated a section. An own cell may be deleted, so a whole run settles it too."""
+    """Return whether a later run has repeated a section or, for a user's own cell, has run the whole chapter."""
     if any(new.settles(section) for run in later for new in run.sections):
         return True
     if section.number:

@@ -171,10 +171,10 @@ class SectionHistory:
     def failures(self, hosts: Sequence[str]) -> list[str]:
         """Return a line for each failure, with hosts in the given order."""
         if self.outcome is Outcome.DIED:
-            return self._numbered(["stopped before its end"])
+            return self._prefix_section_number(["stopped before its end"])
         if self.outcome is not Outcome.FAILED:
             return []
-        return self._numbered(self._describe(Outcome.FAILED, hosts) or [self.error or "failed"])
+        return self._prefix_section_number(self._describe_events(Outcome.FAILED, hosts) or [self.error or "failed"])
 
     def describe_replaced_failures(self, hosts: Sequence[str]) -> list[str]:
         """Return a warning for each failure of a run that a later one has replaced: its first line."""
@@ -184,14 +184,14 @@ class SectionHistory:
     def differences(self, hosts: Sequence[str]) -> list[str]:
         """Return a line for each difference from the parameters that was found but not removed."""
         outcome = Outcome.DRIFT if self.mode is Mode.VERIFY else Outcome.WOULD_CHANGE
-        lines = [*self._describe(outcome, hosts), *filter(None, [self.drift])]
-        return self._numbered([f"{outcome}: {line}" for line in lines])
+        lines = [*self._describe_events(outcome, hosts), *filter(None, [self.drift])]
+        return self._prefix_section_number([f"{outcome}: {line}" for line in lines])
 
-    def _describe(self, outcome: Outcome, hosts: Sequence[str]) -> list[str]:
+    def _describe_events(self, outcome: Outcome, hosts: Sequence[str]) -> list[str]:
         events = [event for event in (*self.steps, *self.checks) if outcomes.of_event(event, self.mode) is outcome]
         return outcomes.describe_all(events, hosts) if events else []
 
-    def _numbered(self, lines: Iterable[str]) -> list[str]:
+    def _prefix_section_number(self, lines: Iterable[str]) -> list[str]:
         return [f"section {self.number}: {line}" if self.number else line for line in lines]
 
 
@@ -215,7 +215,7 @@ def describe_gate(gate: Entry) -> str:
 
 
 def list_active_checks(sections: Iterable[SectionHistory]) -> list[Entry]:
-    """Return what the tests of these sections write, each once, in the furthest `state` that it has reached."""
+    """Return each write of these sections' active checks once, in the furthest `state` that it has reached."""
     order = list(WriteState)
     furthest: dict[str, Entry] = {}
     for event in (event for section in sections for event in section.active_checks):

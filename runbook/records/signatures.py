@@ -28,7 +28,7 @@ def envelopes(statements: Mapping[str, bytes], note: Callable[[str], None]) -> d
     try:
         signing = settings.signing()
         if signing.key is not None:
-            signed = _signed(unsigned, keys.load(signing.key), signing.tsa, note)
+            signed = _sign_envelopes(unsigned, keys.load(signing.key), signing.tsa, note)
     except RunbookError as error:
         note(f"the record is not signed: {error.message}\n  hint: correct this, then run: runbook record sign")
     return {name: envelope.serialize() for name, envelope in signed.items()}
@@ -64,28 +64,30 @@ def add(directory: Path, reference: str | None, note: Callable[[str], None]) -> 
         raise SigningError("no signing key is given", "use --key, or set signing.key in the settings")
     key = keys.load(reference)
     # The record's own statement is last: if this is interrupted, the same call completes it.
-    present = {name: _read(directory / name) for name in reversed(statement.STATEMENTS) if (directory / name).exists()}
+    present = {
+        name: _read_envelope(directory / name) for name in reversed(statement.STATEMENTS) if (directory / name).exists()
+    }
     if statement.PROVENANCE not in present:
         hint = "close the record first; records before format 3 have none"
         raise RecordError(f"{directory}: no {statement.PROVENANCE} to sign", hint)
-    lacking = {name: envelope for name, envelope in present.items() if key.public not in _keys(envelope)}
-    for name, envelope in _signed(lacking, key, signing.tsa, note).items():
+    lacking = {name: envelope for name, envelope in present.items() if key.public not in _list_signing_keys(envelope)}
+    for name, envelope in _sign_envelopes(lacking, key, signing.tsa, note).items():
         files.replace(directory / name, envelope.serialize())
     return key.public.fingerprint
 
 
-def _keys(envelope: Envelope) -> list[keys.SshPublicKey]:
+def _list_signing_keys(envelope: Envelope) -> list[keys.SshPublicKey]:
     return [signature.key for signature in envelope.signatures]
 
 
-def _read(path: Path) -> Envelope:
+def _read_envelope(path: Path) -> Envelope:
     try:
         return Envelope.parse(files.read(path))
     except ValueError as error:
         raise RecordError(f"{path}: modified: {error}", "keep the record unchanged as evidence") from error
 
 
-def _signed(
+def _sign_envelopes(
     unsigned: Mapping[str, Envelope], key: SigningKey, authority: str | None, note: Callable[[str], None]
 ) -> dict[str, Envelope]:
     """Return the envelopes with a signature by `key`, and a timestamp by `authority` if it grants one."""
@@ -103,7 +105,7 @@ def _signed(
 
 
 def describe(result: Verification, signers: AllowedSigners | None, authorities: Path | None) -> tuple[bool, list[str]]:
-    """Return whether a signature of a verified record counts, and a line about each signature.
+    """Return whether any signature of a verified record counts, and a line about each signature.
 
     `signers` decides whose signature counts; without it, all do. If a timestamp can be verified with `authorities` (a
     PEM file with root certificates), the key must have been valid at that time. Otherwise the signing time is unknown,

@@ -46,16 +46,16 @@ def derive(data: bytes) -> dict[str, bytes]:
 
 
 def of_content(content: Content, data: bytes) -> dict[str, bytes]:
-    """Return the same as `derive`, if `data` was already parsed to `content`."""
+    """Return a record's statements as JSON, by file name. `data` is `record.json`, and `content` the same, parsed."""
     if not has_statements(content):
         return {}
     hashes = {**content["files"], RECORD: sha256(data), SEAL: sha256(record_json.seal(data))}
-    subject = [_descriptor(name, digest) for name, digest in sorted(hashes.items())]
-    predicates = {PROVENANCE: ("https://slsa.dev/provenance/v1", _provenance(content))}
+    subject = [_build_descriptor(name, digest) for name, digest in sorted(hashes.items())]
+    predicates = {PROVENANCE: ("https://slsa.dev/provenance/v1", _build_provenance(content))}
     if content["mode"] == Mode.VERIFY:
-        predicates[VERIFICATION] = ("https://in-toto.io/attestation/svr/v0.1", _verification(content))
+        predicates[VERIFICATION] = ("https://in-toto.io/attestation/svr/v0.1", _build_verification(content))
     return {
-        name: _serialize(
+        name: _serialize_statement(
             {
                 "_type": "https://in-toto.io/Statement/v1",
                 "subject": subject,
@@ -67,11 +67,12 @@ def of_content(content: Content, data: bytes) -> dict[str, bytes]:
     }
 
 
-def _provenance(content: Content) -> dict[str, Any]:
+def _build_provenance(content: Content) -> dict[str, Any]:
+    """Return the SLSA Provenance predicate: the run's parameters, approved gates, inputs, operator and times."""
     previous, scope = content["previous"] or {}, content.get("scope", {})
-    byproducts = [_descriptor("journal head", content["journal"]["last"], line=content["journal"]["lines"])]
+    byproducts = [_build_descriptor("journal head", content["journal"]["last"], line=content["journal"]["lines"])]
     if envelope := previous.get("envelope"):
-        byproducts.append(_descriptor(f"{previous['record']}/{PROVENANCE}", envelope))
+        byproducts.append(_build_descriptor(f"{previous['record']}/{PROVENANCE}", envelope))
     return {
         "buildDefinition": {
             "buildType": BUILD_TYPE,
@@ -79,11 +80,11 @@ def _provenance(content: Content) -> dict[str, Any]:
                 "site": content["site"],
                 "mode": content["mode"],
                 "chapters": [chapter["number"] for chapter in content["chapters"]],
-                "gates": list(_gates(content)),
+                "gates": list(_list_approved_gates(content)),
                 **{option: scope[name] for option, name in _SELECTING.items() if scope.get(name)},
             },
             **({"internalParameters": {"scope": scope}} if scope else {}),
-            "resolvedDependencies": list(_dependencies(content)),
+            "resolvedDependencies": list(_list_dependencies(content)),
         },
         "runDetails": {
             "builder": {"id": f"urn:runbook:operator:{content['operator']}"},
@@ -97,44 +98,44 @@ def _provenance(content: Content) -> dict[str, Any]:
     }
 
 
-def _gates(content: Content) -> Iterator[dict[str, Any]]:
+def _list_approved_gates(content: Content) -> Iterator[dict[str, Any]]:
     """Yield the approved gates."""
-    for section in _sections(content):
+    for section in _list_sections(content):
         for gate in section["gates"]:
             if gate["answer"] == "approved":
                 yield {"section": section["number"], **{key: gate[key] for key in gate if key != "answer"}}
 
 
-def _dependencies(content: Content) -> Iterator[dict[str, Any]]:
-    """Yield what the rollout ran and copied to hosts: source, parameters, notebooks, plan, images, packages."""
+def _list_dependencies(content: Content) -> Iterator[dict[str, Any]]:
+    """Yield a descriptor for each input of the rollout: source, parameters, notebooks, plan, images and packages."""
     if content["commit"]:
         digest = {"gitCommit": content["commit"]}
         yield {"name": "runbook", "digest": digest, "annotations": {"dirty": content["dirty"]}}
     for path, digest in (content.get("sources") or {}).items():
-        yield _descriptor(path, digest)
+        yield _build_descriptor(path, digest)
     if plan := content.get("plan"):
-        yield _descriptor(f"{plan['record']}/{RECORD}", plan["sha256"], role="reviewed plan")
+        yield _build_descriptor(f"{plan['record']}/{RECORD}", plan["sha256"], role="reviewed plan")
     for section in ("images", "artifacts"):
         for name, upload in content["parameters"][section].items():
             tag = {"tag": upload["tag"]} if "tag" in upload else {}
-            yield _descriptor(f"{section}/{name}", upload["sha256"], file=upload["file"], **tag)
+            yield _build_descriptor(f"{section}/{name}", upload["sha256"], file=upload["file"], **tag)
 
 
-def _verification(content: Content) -> dict[str, Any]:
+def _build_verification(content: Content) -> dict[str, Any]:
     return {
         "verifier": {"id": VERIFIER},
         "timeCreated": content["finished"],
-        "properties": _properties(content),
+        "properties": _list_held_properties(content),
         **({"scope": content["scope"]} if "scope" in content else {}),
     }
 
 
-def _properties(content: Content) -> list[str]:
-    """Return the properties that held each time they were examined. In format 3, what was left out counted as held."""
+def _list_held_properties(content: Content) -> list[str]:
+    """Return the names of the properties that held each time they were examined. In format 3, omissions held too."""
     verified = [chapter for chapter in content["chapters"] if chapter.get("mode", Mode.VERIFY) == Mode.VERIFY]
     content = {**content, "chapters": verified}  # a plan in the same record attests nothing
     scope = content.get("scope")
-    examined = {f"{_PREFIX}_NO_DRIFT": content["outcome"] == Outcome.OK and (not scope or _compared_all(content))}
+    examined = {f"{_PREFIX}_NO_DRIFT": content["outcome"] == Outcome.OK and (not scope or _has_compared_all(content))}
 
     def examine(name: str, holds: bool) -> None:
         examined[name] = examined.get(name, True) and holds
@@ -142,21 +143,23 @@ def _properties(content: Content) -> list[str]:
     for chapter in content["chapters"]:
         holds = chapter["outcome"] == Outcome.OK and (not scope or _is_whole(chapter, scope))
         examine(f"{_PREFIX}_CHAPTER_{chapter['number']}", holds)
-    for section in filter(lambda section: section["number"], _sections(content)):
-        holds = section["outcome"] == Outcome.OK and (not scope or (_examines(section) and _has_all_hosts(scope)))
+    for section in filter(lambda section: section["number"], _list_sections(content)):
+        holds = section["outcome"] == Outcome.OK and (
+            not scope or (_has_step_or_check(section) and _has_all_hosts(scope))
+        )
         examine(f"{_PREFIX}_SECTION_{section['number']}", holds)
         for check in section["checks"]:
             examine(f"{_PREFIX}_CHECK_{section['number']}: {check['name']}", check["holds"])
     return [name for name, holds in examined.items() if holds]
 
 
-def _compared_all(content: Content) -> bool:
+def _has_compared_all(content: Content) -> bool:
     """Return whether the desired state of all chapters was compared on all hosts.
 
     Drift is a difference from that state. So an active check that was not evaluated does not count against this, and
     neither does a drill, which skips itself as a whole outside `apply`. The scope names both.
     """
-    partial = (section for section in _sections(content) if section["outcome"] == Outcome.PARTIAL)
+    partial = (section for section in _list_sections(content) if section["outcome"] == Outcome.PARTIAL)
     return (
         content["scope"]["whole"]
         and all(chapter["outcome"] == Outcome.OK for chapter in content["chapters"])
@@ -169,26 +172,26 @@ def _is_whole(chapter: Content, scope: Content) -> bool:
     all_ran = not chapter["not_run"] if "not_run" in chapter else scope["rollout"]
     sections = chapter["sections"]
     is_omission = any(Outcome(section["outcome"]).is_omission for section in sections)
-    return all_ran and _has_all_hosts(scope) and not is_omission and any(map(_examines, sections))
+    return all_ran and _has_all_hosts(scope) and not is_omission and any(map(_has_step_or_check, sections))
 
 
 def _has_all_hosts(scope: Content) -> bool:
     return not (scope["hosts"] or scope.get("read_only"))
 
 
-def _examines(section: Content) -> bool:
+def _has_step_or_check(section: Content) -> bool:
     """Return whether a section has a step or a check. One that only shows a table attests nothing."""
     return bool(section["steps"] or section["checks"])
 
 
-def _sections(content: Content) -> Iterator[Content]:
+def _list_sections(content: Content) -> Iterator[Content]:
     return (section for chapter in content["chapters"] for section in chapter["sections"])
 
 
-def _descriptor(name: str, digest: str, **annotations: Any) -> dict[str, Any]:
+def _build_descriptor(name: str, digest: str, **annotations: Any) -> dict[str, Any]:
     """Return a ResourceDescriptor of in-toto."""
     return {"name": name, "digest": {"sha256": digest}, **({"annotations": annotations} if annotations else {})}
 
 
-def _serialize(statement: Mapping[str, Any]) -> bytes:
+def _serialize_statement(statement: Mapping[str, Any]) -> bytes:
     return json.dumps(statement, ensure_ascii=False, separators=(",", ":")).encode()

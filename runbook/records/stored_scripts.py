@@ -13,7 +13,7 @@ from runbook.remote.executions.execution import PLANNED, RETURNED, SENT
 
 
 class StoredScripts:
-    """The scripts in the journal of a record. It is read when the first script comes, so an idle run is spared.
+    """Appends events to a record's journal, and stores each script's text once. Reads it at the first script.
 
     A change may consist of several scripts or requests, such as a deletion and a creation. A full disk must not end it
     between them. So their entries wait, and go before the next other entry, which raises the error if it lasts.
@@ -26,7 +26,7 @@ class StoredScripts:
         self._appending = threading.RLock()
 
     def append(self, event: Entry, to: Journal) -> None:
-        """Append any event. Raises RecordError, unless it is the event of a script."""
+        """Append an event to the journal `to`. Raises RecordError, except for a script's event, which then waits."""
         with self._appending:
             if event["event"] not in (PLANNED, SENT, RETURNED):
                 self._append_waiting(to)
@@ -39,6 +39,7 @@ class StoredScripts:
                 return
 
     def _append_waiting(self, to: Journal) -> None:
+        """Append the waiting events to `to`, without the text of a script that is stored. Raises RecordError."""
         while self._waiting:
             event = self._waiting[0]
             if self._keys is None:

@@ -67,7 +67,7 @@ class Summary:
         return to_typed(pd.DataFrame(self.rows(), columns=list(self.COLUMNS)).astype({"seconds": float}))
 
     def limits(self) -> list[str]:
-        """Return what qualifies the outcome: the sections that were left out, and a limited scope."""
+        """Return lines on the sections that were left out, and on the scope if it is limited."""
         coverage = replace(Coverage.of_chapters([self.chapter], self.options), read_only=self.read_only)
         return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options or self.read_only else [])]
 
@@ -105,17 +105,17 @@ class Summary:
 
 
 def _format_row(section: SectionHistory, title: str) -> tuple[str, ...]:
-    return section.number, title, _outcome(section), *_counts(section), f"{section.seconds or 0.0:.1f}"
+    return section.number, title, _format_outcome(section), *_format_counts(section), f"{section.seconds or 0.0:.1f}"
 
 
-def _outcome(section: SectionHistory) -> str:
+def _format_outcome(section: SectionHistory) -> str:
     """Return `done` in place of `ok` for a section without steps and checks: its table may list problems."""
     if section.outcome is Outcome.OK and not (section.steps or section.checks):
         return "done"
     return section.outcome_text
 
 
-def _counts(section: SectionHistory) -> tuple[str, str]:
+def _format_counts(section: SectionHistory) -> tuple[str, str]:
     """Describe the steps by status and the checks by verdict: `1 changed, 2 ok` and `2 of 3 hold, 1 not evaluated`."""
     steps = Counter(step["status"] for step in section.steps)
     checks = outcomes.describe_checks(map(outcomes.verdict_text, section.checks))

@@ -1,4 +1,4 @@
-"""The frame of all HTML files. Each contains its style and script, and loads nothing."""
+"""Render HTML pages from templates with a common frame. Each page contains its style and script, and loads nothing."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def environment(directory: Path = HERE) -> jinja2.Environment:
     )
     created.filters |= {
         "moment": lambda time: f"{datetime.fromisoformat(time):%Y-%m-%d %H:%M:%S} UTC",
-        "code": _with_code,
+        "code": _mark_up_code,
         "duration": duration,
         "slug": lambda word: word.replace(" ", "-"),
         "symbol": lambda word: MARKS[word].symbol,
@@ -63,6 +63,6 @@ def environment(directory: Path = HERE) -> jinja2.Environment:
     return created
 
 
-def _with_code(text: str) -> Markup:
+def _mark_up_code(text: str) -> Markup:
     """Return a text as HTML, in which backticks mark code."""
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", html.escape(text)))

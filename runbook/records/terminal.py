@@ -25,7 +25,7 @@ HOSTS = 12
 
 @dataclass(frozen=True)
 class Selection:
-    """What is shown: everything, or only what happened on some hosts, what changed, or what failed.
+    """A filter for a record's events: all of them, or only those on some hosts, the changes, or the failures.
 
     host: one name, or several. scripts: whether scripts and requests are shown, with their outputs.
     machines: returns the machines that a step concerns, besides its `host`.
@@ -39,28 +39,30 @@ class Selection:
 
     def includes(self, event: Entry, section: SectionHistory) -> bool:
         """Return whether a step, check or gate is shown. Checks and gates concern all hosts."""
-        if event["event"] == "step" and not self._concerns(event):
+        if event["event"] == "step" and not self._is_on_selected_host(event):
             return False
         if not (self.changed or self.failed):
             return True
         kind = kind_of(event, section.mode)
         return (self.changed and kind == "changed") or (self.failed and kind == "failed")
 
-    def _concerns(self, step: Entry) -> bool:
-        return self._has(step["host"]) or any(map(self._has, self.machines(step)))
+    def _is_on_selected_host(self, step: Entry) -> bool:
+        return self._has_host(step["host"]) or any(map(self._has_host, self.machines(step)))
 
-    def _has(self, host: str) -> bool:
+    def _has_host(self, host: str) -> bool:
         if isinstance(self.host, tuple):
             return host in self.host
         return self.host in (None, host)
 
     def of(self, section: SectionHistory) -> SelectedEvents | None:
-        """Return what is shown of a section; None if the section itself is left out."""
+        """Return the selected events of a section; None if the section itself is left out."""
         steps, checks, gates = (
             [event for event in events if self.includes(event, section)]
             for events in (section.steps, section.checks, section.gates)
         )
-        unknown = [(host, label) for host, label in section.unknown if self._concerns({"host": host, "step": label})]
+        unknown = [
+            (host, label) for host, label in section.unknown if self._is_on_selected_host({"host": host, "step": label})
+        ]
         is_whole = replace(self, scripts=False) == Selection()
         if steps or checks or gates or unknown or is_whole or self.other_executions(section):
             return SelectedEvents(steps, checks, gates, unknown)
@@ -70,7 +72,7 @@ class Selection:
         """Return the scripts and requests that are shown apart from the steps, such as those of a drill."""
         if not self.scripts:
             return []
-        others = [execution for execution in section.executions.unclaimed if self._has(execution.host)]
+        others = [execution for execution in section.executions.unclaimed if self._has_host(execution.host)]
         return [execution for execution in others if self.changed or not self.failed or not execution.has_succeeded]
 
 
@@ -84,14 +86,14 @@ class SelectedEvents(NamedTuple):
 
 
 def data(history: History, selection: Selection = Selection()) -> dict[str, Any]:
-    """Return what `lines` shows, as JSON values. docs/how-to/scripting.md describes the keys."""
+    """Return a record with its selected events as JSON values. docs/how-to/scripting.md describes the keys."""
     coverage, selection = Coverage.of(history), replace(selection, machines=history.machines_of)
     chapters = []
     for chapter in history.chapters:
         sections = [
             {"number": section.number, "title": section.title, "outcome": section.outcome, "attempt": section.attempt}
             | {"error": section.error, **selected._asdict()}
-            | ({"scripts": _script_rows(section, selected, selection)} if selection.scripts else {})
+            | ({"scripts": _list_script_rows(section, selected, selection)} if selection.scripts else {})
             for section in chapter.sections
             if (selected := selection.of(section)) is not None
         ]
@@ -113,7 +115,9 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
     }
 
 
-def _script_rows(section: SectionHistory, selected: SelectedEvents, selection: Selection) -> list[dict[str, object]]:
+def _list_script_rows(
+    section: SectionHistory, selected: SelectedEvents, selection: Selection
+) -> list[dict[str, object]]:
     shown = [execution for step in selected.steps for execution in section.executions_of(step, [step["host"]])]
     identities = set(map(id, (*shown, *selection.other_executions(section))))
     return [execution.row() for execution in section.executions.all if id(execution) in identities]
@@ -122,7 +126,9 @@ def _script_rows(section: SectionHistory, selected: SelectedEvents, selection: S
 def heading(history: History) -> Iterator[Text]:
     """Yield the lines that identify a record."""
     opened = history.opened
-    yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome_text))
+    yield Text.assemble(
+        f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _format_status(history.outcome_text)
+    )
     software = f" with runbook {opened.get('version', '')}".rstrip()
     if opened["commit"]:
         software += f" (commit {opened['commit'][:12]})"
@@ -146,40 +152,41 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
         yield Text(f"stopped: {reason}", "bold red")
     yield from map(Text, history.standing)
     for chapter in history.chapters:
-        shown = [text for section in chapter.sections for text in _section(section, selection, history.hosts)]
+        shown = [text for section in chapter.sections for text in _format_section(section, selection, history.hosts)]
         whole = not (selection.changed or selection.failed)
         if shown or whole or (selection.failed and chapter.outcome.is_failure):
             yield Text()
             title = f"{chapter.number} {chapter.title}"
             if chapter.mode is not history.mode:
                 title += f" ({chapter.mode})"
-            yield _heading(title, chapter.outcome_text, chapter.seconds)
+            yield _format_heading(title, chapter.outcome_text, chapter.seconds)
             if chapter.reason:
-                yield _indented(chapter.reason, 2)
+                yield _indent_text(chapter.reason, 2)
             yield from shown
 
 
-def _section(section: SectionHistory, selection: Selection, order: Sequence[str]) -> Iterator[Text]:
+def _format_section(section: SectionHistory, selection: Selection, order: Sequence[str]) -> Iterator[Text]:
+    """Yield a section's heading and its selected steps, scripts, checks and gates; nothing if it is left out."""
     if (selected := selection.of(section)) is None:
         return
     steps, checks, gates, unknown = selected
     title = f"{section.number} {section.title}".strip() or "between the sections"
     title += f", attempt {section.attempt}" if section.attempt > 1 else ""
-    yield Text("  ") + _heading(title, section.outcome_text, section.seconds)
+    yield Text("  ") + _format_heading(title, section.outcome_text, section.seconds)
     for step, hosts in alike(steps, order):
         summary = f": {step['summary']}" if step.get("summary") else ""
         where = (f" ({first(hosts, HOSTS)})", "dim")
-        yield Text.assemble("    ", _marked(step["status"]), f" {step['step']}{summary}", where)
+        yield Text.assemble("    ", _format_status(step["status"]), f" {step['step']}{summary}", where)
         for kind, line in diff_lines(step.get("diff", "")):
             yield Text(f"        {line}", DIFF_STYLES[kind])
         if selection.scripts:
-            yield from _scripts(section.executions_of(step, hosts), 8)
-    yield from _scripts(selection.other_executions(section), 4, with_steps=True)
+            yield from _format_scripts(section.executions_of(step, hosts), 8)
+    yield from _format_scripts(selection.other_executions(section), 4, with_steps=True)
     for host, label in unknown:
         yield Text.assemble("    ", (f"? {UNKNOWN}", "bold red"), f" {label}", (f" ({host})", "dim"))
     for check in checks:
-        yield Text.assemble("    ", _marked(outcomes.verdict_text(check)), f" {check['name']}")
-        yield _indented(check["evidence"], 8)
+        yield Text.assemble("    ", _format_status(outcomes.verdict_text(check)), f" {check['name']}")
+        yield _indent_text(check["evidence"], 8)
     for gate in gates:
         reason = f": {gate['reason']}" if gate.get("reason") else ""
         answer = (
@@ -188,19 +195,19 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
         yield Text(f"    gate {gate['name']} {answer}{reason}")
 
 
-def _scripts(executions: Iterable[Execution], width: int, *, with_steps: bool = False) -> Iterator[Text]:
+def _format_scripts(executions: Iterable[Execution], width: int, *, with_steps: bool = False) -> Iterator[Text]:
     for line in execution_views.lines(executions, whole=True, with_steps=with_steps):
         yield Text(f"{' ' * width}{line}", "bold" if line.startswith("$") else "")
 
 
-def _heading(title: str, outcome: str, seconds: float | None) -> Text:
-    return Text.assemble((title, "bold"), " ", _marked(outcome), (f" {duration(seconds)}", "dim"))
+def _format_heading(title: str, outcome: str, seconds: float | None) -> Text:
+    return Text.assemble((title, "bold"), " ", _format_status(outcome), (f" {duration(seconds)}", "dim"))
 
 
-def _marked(word: str) -> Text:
+def _format_status(word: str) -> Text:
     mark = MARKS[word]
     return Text(f"{mark.symbol} {word}", mark.tone.style)
 
 
-def _indented(text: str, width: int) -> Text:
+def _indent_text(text: str, width: int) -> Text:
     return Text("\n".join(f"{' ' * width}{line}" for line in text.splitlines()))

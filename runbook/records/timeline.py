@@ -1,4 +1,4 @@
-"""When each host was worked on: the steps of a rollout as bars, one lane per host."""
+"""Lay out the steps of a rollout as a timeline of bars, with one lane per host."""
 
 from __future__ import annotations
 
@@ -54,15 +54,16 @@ def timelines(history: History) -> list[Timeline]:
     for chapter in history.chapters:
         for section in chapter.sections:
             attempts.setdefault(section.attempt, []).append((chapter.number, section))
-    made = (_timeline(number, sections, history.hosts) for number, sections in sorted(attempts.items()))
+    made = (_build_timeline(number, sections, history.hosts) for number, sections in sorted(attempts.items()))
     return [timeline for timeline in made if timeline.lanes]
 
 
-def _timeline(attempt: int, sections: list[tuple[str, SectionHistory]], order: list[str]) -> Timeline:
+def _build_timeline(attempt: int, sections: list[tuple[str, SectionHistory]], order: list[str]) -> Timeline:
+    """Return the timeline of one attempt. `sections`: each with its chapter's number; `order`: that of the hosts."""
     lanes: dict[str, list[_Bar]] = {}
     chapters: dict[str, float] = {}
     for number, section in sections:
-        for bar, host in _bars(section):
+        for bar, host in _build_bars(section):
             lanes.setdefault(host, []).append(bar)
             chapters[number] = min(bar.began, chapters.get(number, bar.began))
     start = min((bar.began for bars in lanes.values() for bar in bars), default=0.0)
@@ -73,7 +74,9 @@ def _timeline(attempt: int, sections: list[tuple[str, SectionHistory]], order: l
         length,
         {
             host: [
-                TimelineBar((bar.began - start) * scale, (bar.ended - bar.began) * scale, bar.status, _title(bar))
+                TimelineBar(
+                    (bar.began - start) * scale, (bar.ended - bar.began) * scale, bar.status, _format_bar_title(bar)
+                )
                 for bar in sorted(lanes[host], key=lambda bar: _LAYERS.get(bar.status, 0))
             ]
             for host in outcomes.in_order(lanes, order)
@@ -82,8 +85,8 @@ def _timeline(attempt: int, sections: list[tuple[str, SectionHistory]], order: l
     )
 
 
-def _bars(section: SectionHistory) -> Iterator[tuple[_Bar, str]]:
-    """Yield the bars of a section with their hosts.
+def _build_bars(section: SectionHistory) -> Iterator[tuple[_Bar, str]]:
+    """Yield the bars of a section with their hosts. A bar still grows after it was yielded, if further steps join it.
 
     A step's `seconds` value is measured from the start of the whole call, not of the step. Each step is therefore taken
     to start when the previous step on the same host ended.
@@ -102,5 +105,5 @@ def _bars(section: SectionHistory) -> Iterator[tuple[_Bar, str]]:
         yield last[step["host"]], step["host"]
 
 
-def _title(bar: _Bar) -> str:
+def _format_bar_title(bar: _Bar) -> str:
     return f"{bar.section}: {bar.steps} {bar.status}"

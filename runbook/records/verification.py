@@ -67,6 +67,7 @@ class Verification:
 
     @property
     def verdict(self) -> str:
+        """The result in words, such as `intact`, `modified` or `not closed`."""
         if self.interrupted:
             return "not completely closed"
         if self.faults:
@@ -133,6 +134,7 @@ def neighbours(directory: Path) -> list[Path]:
 
 
 def _verify_name(result: Verification, parsed: ParsedJournal) -> None:
+    """Add a fault to `result` if the directory's name is not the one that its journal records."""
     name = record.name_of(result.directory)
     opened = (entry for entry in parsed.entries if entry["event"] == "record_opened")
     recorded = next(opened, {}).get("record")
@@ -142,12 +144,12 @@ def _verify_name(result: Verification, parsed: ParsedJournal) -> None:
 
 
 def _verify_open(result: Verification, parsed: ParsedJournal, chain: Chain) -> None:
-    """Verify a record without `record.json`: never closed, or closed and damaged."""
+    """Verify a record without `record.json`, never closed or damaged. Add faults and notes to `result`."""
     directory, path, text = result.directory, result.directory / journal.NAME, parsed.text
     torn = journal.torn_end(path, text)
     result.faults += [fault for fault in journal.faults_of(path, parsed) if fault not in torn]
     links = later(directory, chain).items()
-    if successors := [other for other, link in links if _closed_as(directory, link["sha256"]) == directory]:
+    if successors := [other for other, link in links if _find_attempt_by_hash(directory, link["sha256"]) == directory]:
         message = f"removed after {min(successors)} was closed, which contains its hash"
         result.faults.append(Fault(directory / RECORD, 0, message))
     elif attempts.is_just_started(text):  # the files that closed the attempt before were verified with it
@@ -169,7 +171,7 @@ def _verify_open(result: Verification, parsed: ParsedJournal, chain: Chain) -> N
 
 
 def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain) -> set[Path]:
-    """Verify the files that an earlier attempt left, and return their paths.
+    """Verify the files that an earlier attempt left, add faults to `result`, and return the files' paths.
 
     `text` is the content that the journal had then.
     """
@@ -185,8 +187,8 @@ def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain
         with result.reading(own):
             if (sha256(text) if name == journal.NAME else _hash_file(result, own, recorded)) != recorded:
                 result.faults.append(Fault(own, 0, f"modified since attempt {number}"))
-    derived = _derive(directory, ParsedJournal(text), hashes, content["previous"])
-    if difference := _first_difference(path, data, derived):
+    derived = _derive_record_json(directory, ParsedJournal(text), hashes, content["previous"])
+    if difference := _find_first_difference(path, data, derived):
         result.faults.append(difference)
     elif not derived:
         result.faults.append(Fault(path, 0, "modified: does not match the journal"))
@@ -205,9 +207,10 @@ def _verify_attempt(result: Verification, number: int, text: bytes, chain: Chain
 
 
 def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) -> None:
+    """Verify a closed record's files, seal, statements and links to other records. Add the outcome to `result`."""
     directory, path = result.directory, result.directory / RECORD
     data = files.read(path)
-    content = _parse(data)
+    content = _parse_json(data)
     if not isinstance(content, dict):
         lines = journal.faults_of(directory / journal.NAME, parsed)
         result.faults += [*lines, Fault(path, 0, "modified: not a JSON object")]
@@ -221,8 +224,8 @@ def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) ->
     with result.reading(directory):
         hashes, faults = _compare_files(result, content, parsed)
         newer = type(content.get("format")) is int and content["format"] > FORMAT
-        derived = b"" if newer else _derive(directory, parsed, hashes, content.get("previous"))
-        difference = _first_difference(path, data, derived)
+        derived = b"" if newer else _derive_record_json(directory, parsed, hashes, content.get("previous"))
+        difference = _find_first_difference(path, data, derived)
         if difference and (not faults or seal == record_json.seal(derived)):
             faults = [difference]  # the other files are unchanged
         elif seal is not None and seal != record_json.seal(data):
@@ -242,7 +245,7 @@ def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) ->
         _verify_previous(result, content.get("previous"), chain)
         _verify_plan(result, content.get("plan"))
     for other, link in later(directory, chain).items():
-        _compare(result, directory, other, link)
+        _verify_link(result, directory, other, link)
 
 
 def _compare_files(
@@ -250,7 +253,7 @@ def _compare_files(
 ) -> tuple[dict[str, str], list[Fault]]:
     """Return the hash of each file of the record, and the faults found by comparing them with `record.json`.
 
-    For a file that cannot be read, the hash is the one in `record.json`.
+    Sets `result.listed`. For an unreadable file, the error goes to `result`, and the hash is the recorded one.
     """
     directory = result.directory
     recorded = content.get("files")
@@ -277,7 +280,7 @@ def _compare_files(
 
 
 def _hash_file(result: Verification, path: Path, recorded: str | None) -> str:
-    """Return the hash of a file. A notebook that a viewer has only saved again has the `recorded` one, and a note."""
+    """Return a file's hash. If a viewer only saved a notebook again, return `recorded`, and note it in `result`."""
     digest = files.digest(path)
     if recorded is None or digest == recorded:
         return digest
@@ -290,7 +293,7 @@ def _hash_file(result: Verification, path: Path, recorded: str | None) -> str:
     return recorded
 
 
-def _derive(directory: Path, parsed: ParsedJournal, hashes: Mapping[str, str], previous: object) -> bytes:
+def _derive_record_json(directory: Path, parsed: ParsedJournal, hashes: Mapping[str, str], previous: object) -> bytes:
     """Return the content of `record.json` as derived from the other files; empty if they are damaged."""
     try:
         return record_json.derive(record.history_from(directory, parsed.entries), parsed.text, hashes, previous)
@@ -298,7 +301,8 @@ def _derive(directory: Path, parsed: ParsedJournal, hashes: Mapping[str, str], p
         return b""
 
 
-def _first_difference(path: Path, data: bytes, derived: bytes) -> Fault | None:
+def _find_first_difference(path: Path, data: bytes, derived: bytes) -> Fault | None:
+    """Return a fault for the first line in which `data` differs from `derived`; None if none does, or that is empty."""
     if derived in (b"", data):
         return None
     lines = zip_longest(data.split(b"\n"), derived.split(b"\n"), fillvalue=b"the end")
@@ -309,7 +313,7 @@ def _first_difference(path: Path, data: bytes, derived: bytes) -> Fault | None:
 
 
 def _verify_statements(result: Verification, content: Mapping[str, Any], data: bytes) -> None:
-    """Compare the statements with those that follow from `record.json`, and verify the signatures.
+    """Check the statements against `record.json`, and their signatures. Store faults, signatures and time in `result`.
 
     `data` is the text of `record.json`, and `content` the same, parsed.
     """
@@ -344,7 +348,7 @@ def chain_in(outputs: Path) -> Chain:
         chain[directory.name] = None
         for place in (directory, *attempts.directories(directory)):
             with contextlib.suppress(RecordError, OSError):  # damaged records are reported when they are verified
-                match _parse(files.read(place / RECORD)):
+                match _parse_json(files.read(place / RECORD)):
                     case {"previous": {"record": str(), "sha256": str()} as previous}:
                         chain[place.relative_to(outputs).as_posix()] = previous
     return chain
@@ -357,12 +361,12 @@ def later(directory: Path, chain: Chain) -> dict[str, Mapping[str, Any]]:
 
 
 def _verify_previous(result: Verification, previous: Any, chain: Chain) -> None:
-    """Check the link from this record to the one that was closed before it: its name and hashes."""
+    """Check the link to the record that was closed before this one. Add faults and notes to `result`."""
     name = record.name_of(result.directory)
     match previous:
         case {"record": str(earlier), "sha256": str()}:
             try:
-                _compare(result, record.parent_of(result.directory) / earlier, name, previous)
+                _verify_link(result, record.parent_of(result.directory) / earlier, name, previous)
             except (FileNotFoundError, ValueError):
                 _report_missing(result, earlier, chain)
             except RecordError as error:
@@ -374,27 +378,27 @@ def _verify_previous(result: Verification, previous: Any, chain: Chain) -> None:
 
 
 def _verify_plan(result: Verification, plan: Any) -> None:
-    """Check the link from an apply to the record of its reviewed plan, if that lies beside it."""
+    """Check the link from an apply to its reviewed plan. Add a fault to `result`, or a note if the plan is absent."""
     name = record.name_of(result.directory)
     match plan:
         case {"record": str(reviewed), "sha256": str()}:
             try:
-                _compare(result, record.parent_of(result.directory) / reviewed, name, plan)
+                _verify_link(result, record.parent_of(result.directory) / reviewed, name, plan)
             except (FileNotFoundError, ValueError, RecordError):
                 result.notes.append(f"{name}: its reviewed plan, {reviewed}, is not beside it and was not compared")
 
 
-def _compare(result: Verification, directory: Path, later: str, link: Mapping[str, Any]) -> None:
-    """Compare a record with the hashes in `link`, from a later record. The link may be to any of its attempts."""
+def _verify_link(result: Verification, directory: Path, later: str, link: Mapping[str, Any]) -> None:
+    """Add a fault to `result` unless a record, or an attempt of it, has the hashes in the `link` from `later`."""
     message = f"modified after {later} was closed, which contains its hash"
-    place = _closed_as(directory, link["sha256"])
+    place = _find_attempt_by_hash(directory, link["sha256"])
     if files.digest(place / RECORD) != link["sha256"]:
         result.faults.append(Fault(directory / RECORD, 0, message))
     elif (envelope := link.get("envelope")) and not had_envelope(place, envelope):
         result.faults.append(Fault(place / PROVENANCE, 0, message))
 
 
-def _closed_as(directory: Path, digest: str) -> Path:
+def _find_attempt_by_hash(directory: Path, digest: str) -> Path:
     """Return the directory of the earlier attempt whose `record.json` has this hash; otherwise that of the record."""
     for place in attempts.directories(directory):
         with contextlib.suppress(RecordError, OSError):  # reported when the attempt is verified
@@ -404,7 +408,7 @@ def _closed_as(directory: Path, digest: str) -> Path:
 
 
 def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:
-    """Report that the previous record is missing. This is a fault only if older records still exist."""
+    """Add to `result` that the previous record is missing: a fault if older records still exist, else a note."""
     name = record.name_of(result.directory)
     if any(other < earlier for other in chain):
         message = f"removed: {name} was closed after it, and older records are still there"
@@ -434,7 +438,7 @@ def envelope_digests(directory: Path) -> list[str]:
         return [sha256(data)]
 
 
-def _parse(data: bytes) -> object:
+def _parse_json(data: bytes) -> object:
     """Return the parsed JSON; None if the text is not valid JSON, not UTF-8, or nested more deeply than any record."""
     try:
         return fast_json.loads(data)

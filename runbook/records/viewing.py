@@ -1,4 +1,4 @@
-"""What reading a record in Jupyter does to it: the viewer leaves files of its own, and saves the notebook again.
+"""Tolerate the traces of reading a record in Jupyter: the viewer's own files, and notebooks that it saved again.
 
 Neither is a modification. A saved notebook counts as unchanged only if bytes with the recorded hash follow from it.
 """

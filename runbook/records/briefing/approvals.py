@@ -1,4 +1,4 @@
-"""Who approved which gates."""
+"""The part of the briefing that states who approved which gates."""
 
 from __future__ import annotations
 

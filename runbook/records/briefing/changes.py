@@ -35,7 +35,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 
 
 def list_all(record: ShownRecord) -> Iterator[Line]:
-    """Yield what `lines` yields, but with every change and its diff, however many there are."""
+    """Yield the lines for every change with its diff, however many there are, then for other drift."""
     yield from _list_changes(record, shared_changes(record), with_diffs=True)
     yield from _list_section_drift(record)
 

@@ -1,4 +1,4 @@
-"""The findings of all sections of an operation: the worst first, and each cause once."""
+"""The part of the briefing that lists an operation's findings: the worst first, and each cause once."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ SHOWN = {Severity.PROBLEM: 3, Severity.WARNING: 1, Severity.UNKNOWN: 3, Severity
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield a line for each cause, with evidence and hint unless it is a further warning that has no room."""
+    """Yield each cause with its evidence and hint. Beyond `ROWS`, the last warnings and notes get only a heading."""
     results = [result for result in record.history.results if result["kind"] == "findings"]
     groups = by_cause(Finding.from_row(row) for result in results for row in result["rows"])
     if not groups and not record.history.conclusion:
         yield from (Line(f"{result['section']} {result['title']}: {result['caption']}") for result in results)
-    entries = [_entry(record, group) for group in groups]
+    entries = [_format_cause(record, group) for group in groups]
     is_cut = any(len(group) > SHOWN[group[0].severity] > 0 for group in groups)
     rows = sum(len(plain(entry, WIDEST)) for entry in entries)
     for group, entry in reversed(list(zip(groups, entries, strict=True))[1:]):
@@ -41,11 +41,11 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 
 
 def point_to_verbose(record: ShownRecord) -> Line:
-    """Return the line with the command that shows what was left out."""
+    """Return the line with the command that shows all evidence and hints."""
     return Line(f"All evidence and hints: `runbook record show {record.argument} --verbose`", style="dim")
 
 
-def _entry(record: ShownRecord, group: Sequence[Finding]) -> list[Line]:
+def _format_cause(record: ShownRecord, group: Sequence[Finding]) -> list[Line]:
     entry = [heading(record, group)]
     most = len(group) if record.verbose else SHOWN[group[0].severity]
     if most:
@@ -73,7 +73,7 @@ def heading(record: ShownRecord, group: Sequence[Finding], label: str = "") -> L
 
 
 def details(group: Sequence[Finding], most: int) -> Iterator[Line]:
-    """Yield what the first `most` findings have, each text once. Evidence that not all share names its subject."""
+    """Yield the distinct evidence, hints and commands of the first `most` findings; differing evidence by subject."""
     shown = group[:most]
     is_shared = len({finding.evidence for finding in group}) == 1
     texts = []

@@ -1,4 +1,4 @@
-"""What qualifies an outcome: claims that do not hold yet, and what the run has not covered."""
+"""The part of the briefing that qualifies an outcome: checks that do not hold yet, and what the run left out."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield the gaps. Routine ones have no reason, and only a `verify` names them: it is relied on as a proof."""
+    """Yield replaced failures, unmet checks and omissions. Only a `verify`, which is a proof, names routine ones."""
     history = record.history
     yield from _list_replaced_failures(record)
-    yield from _unmet_claims(record)
+    yield from _format_unmet_checks(record)
     coverage = Coverage.of(history)
     if record.verbose:
-        yield from _coverage_lines(coverage)
+        yield from _format_coverage(coverage)
         return
-    unusual = Coverage.of_chapters([_without_routine(chapter) for chapter in history.last_runs], history.options)
+    unusual = Coverage.of_chapters([_drop_routine_events(chapter) for chapter in history.last_runs], history.options)
     coverage = replace(coverage, omitted=unusual.omitted, explanations=unusual.explanations)
-    yield from _coverage_lines(coverage)
-    if history.mode is Mode.VERIFY and (titles := _with_routine_gaps(record)):
-        yield Line(f"not verified: {'; '.join(titles)}{_where_to_look(record)}", link="left-out")
+    yield from _format_coverage(coverage)
+    if history.mode is Mode.VERIFY and (titles := _list_sections_with_routine_gaps(record)):
+        yield Line(f"not verified: {'; '.join(titles)}{_format_verbose_pointer(record)}", link="left-out")
 
 
 def _list_replaced_failures(record: ShownRecord) -> Iterator[Line]:
@@ -42,19 +42,19 @@ def _list_replaced_failures(record: ShownRecord) -> Iterator[Line]:
                 yield Line(text, style="yellow", link=record.links.of(section))
 
 
-def _where_to_look(record: ShownRecord) -> str:
+def _format_verbose_pointer(record: ShownRecord) -> str:
     """Return the end of a line that omits its reason. In a report, the line links to the reason instead."""
     return "" if record.in_report else " (--verbose shows why)"
 
 
-def _coverage_lines(coverage: Coverage) -> Iterator[Line]:
+def _format_coverage(coverage: Coverage) -> Iterator[Line]:
     left_out = coverage.left_out()
     for text in coverage.lines():
         yield Line(text, link="left-out" if text in left_out else "about")
 
 
-def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
-    """Yield the checks that fail in a plan, and do not fail it. Beside a change in their chapter, that is no alarm."""
+def _format_unmet_checks(record: ShownRecord) -> Iterator[Line]:
+    """Yield lines for checks that fail without failing a plan: warnings, unless the chapter would change."""
     unmet = [
         (chapter, section, check)
         for chapter, section in record.sections
@@ -63,7 +63,7 @@ def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
     ]
     if unmet and record.history.outcome.is_failure and not record.verbose:  # mostly they follow from its cause
         numbers = (check["section"] or chapter.number for chapter, _, check in unmet)
-        text = f"⚠ checks do not hold in {named('section', numbers)}{_where_to_look(record)}"
+        text = f"⚠ checks do not hold in {named('section', numbers)}{_format_verbose_pointer(record)}"
         _, first_section, _ = unmet[0]
         yield Line(text, style="yellow", link=record.links.of(first_section))
         return
@@ -71,12 +71,12 @@ def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
         link = record.links.of(section)
         place = check["section"] or chapter.title
         if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
-            yield Line(f"check fails now ({place}): {_by_problem(record, check['evidence'])}", link=link)
+            yield Line(f"check fails now ({place}): {_group_evidence_by_problem(record, check['evidence'])}", link=link)
         else:
             yield Line(f"⚠ does not hold ({place}): {outcomes.describe(check)}", style="yellow", link=link)
 
 
-def _by_problem(record: ShownRecord, evidence: str) -> str:
+def _group_evidence_by_problem(record: ShownRecord, evidence: str) -> str:
     """Return the whole evidence, with one clause for all hosts that have the same problem."""
     hosts: dict[str, list[str]] = {}
     for clause in evidence.split("; "):
@@ -97,7 +97,7 @@ def _needs_no_reason(event: Entry) -> bool:
     return _is_routine(event) or NOT_SELECTED in (event.get("summary"), event.get("evidence"))
 
 
-def _without_routine(chapter: ChapterHistory) -> ChapterHistory:
+def _drop_routine_events(chapter: ChapterHistory) -> ChapterHistory:
     def reduced(section: SectionHistory) -> SectionHistory:
         steps = [step for step in section.steps if not _needs_no_reason(step)]
         return replace(section, steps=steps, checks=[check for check in section.checks if not _needs_no_reason(check)])
@@ -105,8 +105,8 @@ def _without_routine(chapter: ChapterHistory) -> ChapterHistory:
     return replace(chapter, sections=[reduced(section) for section in last_runs(chapter.counted)])
 
 
-def _with_routine_gaps(record: ShownRecord) -> list[str]:
-    """Return the titles of the sections that have such a gap, as one text for each chapter."""
+def _list_sections_with_routine_gaps(record: ShownRecord) -> list[str]:
+    """Return one text per chapter with the titles of its sections that routinely leave out a step or check."""
     titles: dict[str, list[str]] = {}
     for chapter, section in record.sections:
         if any(map(_is_routine, (*section.steps, *section.checks))):

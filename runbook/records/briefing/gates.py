@@ -1,4 +1,4 @@
-"""The gates that the apply of a plan will meet, and what each one costs."""
+"""The part of the briefing that lists the gates which applying a plan will meet, and the cost of each."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     for approval in approvals:
         style = "bold red" if approval.is_outage else "bold yellow"
         yield Line(approval.heading, style=style, link="expected-gates")
-        yield from _writer(record).lines(approval.cost)
+        yield from _build_cost_formatter(record).lines(approval.cost)
     if approvals and record.history.outcome.is_failure:
         yield Line("This list of gates is incomplete: a part of the plan failed.", style="yellow")
     elif may_ask_again(approvals):
@@ -27,9 +27,9 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 
 
 def cost_lines(record: ShownRecord, gate: Entry) -> Iterator[Line]:
-    """Yield what the gate of a `gate` or `gate_expected` entry costs, indented to follow a line that names it."""
-    return _writer(record).lines(GateCost.recorded(gate))
+    """Return the lines with the cost of a `gate` or `gate_expected` entry, indented to follow its heading."""
+    return _build_cost_formatter(record).lines(GateCost.recorded(gate))
 
 
-def _writer(record: ShownRecord) -> CostText:
+def _build_cost_formatter(record: ShownRecord) -> CostText:
     return CostText(record.hosts, record.verbose, f"`runbook record show {record.argument} --verbose`")

@@ -1,4 +1,4 @@
-"""The findings of a check that has compared them with the last one's: what is new comes first."""
+"""The part of the briefing that lists a check's findings compared with the last check's, new ones first."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ def read_results(record: ShownRecord) -> list[Entry]:
 
 
 def lines(record: ShownRecord) -> list[Line]:
-    """Return the new and worse findings with evidence and hint, a line for each other cause, and what to paste."""
+    """Return new and worse findings in detail, a line for each other cause, and entries for `accepted_warnings`."""
     results = read_results(record)
     compared = _read_findings(results)
-    groups = _group([finding for finding in compared if record.verbose or finding.news is not News.ACCEPTED])
-    shown = list(_describe(record, groups))
+    groups = _group_findings([finding for finding in compared if record.verbose or finding.news is not News.ACCEPTED])
+    shown = list(_format_groups(record, groups))
     accepted = by_cause(finding for finding in compared if finding.news is News.ACCEPTED)
     if accepted and not record.verbose:
         shown.append(Line(f"accepted: {'; '.join(_name_briefly(record, group) for group in accepted)}", style="dim"))
@@ -46,8 +46,8 @@ def lines(record: ShownRecord) -> list[Line]:
 
 
 def headlines(record: ShownRecord) -> list[str]:
-    """Return a line for each cause that raises the alarm and is new or worse; without any, for the others."""
-    groups = _group([finding for finding in _read_findings(read_results(record)) if finding.raises_alarm])
+    """Return a line for each new or worse cause that raises the alarm; without any, for each known one that does."""
+    groups = _group_findings([finding for finding in _read_findings(read_results(record)) if finding.raises_alarm])
     texts = []
     for group in [group for group in groups if group[0].is_news] or groups:
         evidence = group[0].evidence.partition("\n")[0]
@@ -60,8 +60,8 @@ def _read_findings(results: Sequence[Entry]) -> list[ComparedFinding]:
     return [ComparedFinding.from_row(row) for result in results for row in result["rows"]]
 
 
-def _group(compared: Sequence[ComparedFinding]) -> list[list[ComparedFinding]]:
-    """Group by cause and news: the new, then the known, each with the alarms first; then notes and the rest."""
+def _group_findings(compared: Sequence[ComparedFinding]) -> list[list[ComparedFinding]]:
+    """Group findings by cause and news, and sort them: new, then known, each alarms first; then notes and accepted."""
 
     def place(finding: ComparedFinding) -> tuple[bool, ...]:
         is_accepted = finding.news is News.ACCEPTED
@@ -74,25 +74,25 @@ def _group(compared: Sequence[ComparedFinding]) -> list[list[ComparedFinding]]:
     return sorted(groups.values(), key=lambda group: place(group[0]))
 
 
-def _describe(record: ShownRecord, groups: Sequence[Sequence[ComparedFinding]]) -> Iterator[Line]:
-    """Yield the entries. A new finding that raises no alarm has its details only while there is room."""
+def _format_groups(record: ShownRecord, groups: Sequence[Sequence[ComparedFinding]]) -> Iterator[Line]:
+    """Yield the lines of each group. A new finding that raises no alarm gets details only while there is room."""
     rows = 0
     for group in groups:
         finding = group[0]
-        entry = [findings.heading(record, group, _label(group))]
+        entry = [findings.heading(record, group, _format_news_label(group))]
         if record.verbose:
-            entry += _detail(group, len(group))
+            entry += _format_details(group, len(group))
         elif finding.is_news and finding.raises_alarm:
-            entry += _detail(group, _ALARMS_SHOWN)
+            entry += _format_details(group, _ALARMS_SHOWN)
         elif finding.is_news or finding.severity is Severity.NOTE:
-            whole = [*entry, *_detail(group, findings.SHOWN[finding.severity])]
+            whole = [*entry, *_format_details(group, findings.SHOWN[finding.severity])]
             if rows + len(plain(whole, WIDEST)) <= findings.ROWS:
                 entry = whole
         rows += len(plain(entry, WIDEST))
         yield from entry
 
 
-def _label(group: Sequence[ComparedFinding]) -> str:
+def _format_news_label(group: Sequence[ComparedFinding]) -> str:
     finding = group[0]
     if finding.news is None or not finding.severity.is_alarming:
         return ""
@@ -102,14 +102,14 @@ def _label(group: Sequence[ComparedFinding]) -> str:
 
 
 def _round_age(seconds: float) -> float:
-    """A nightly check that starts a minute earlier than the last one must not take a day off the age."""
+    """Round an age from 0.9 days on to whole days, so that a check that starts a minute early loses no day."""
     day = 86400
     if seconds < 0.9 * day:
         return seconds
     return round(seconds / day) * day
 
 
-def _detail(group: Sequence[ComparedFinding], most: int) -> list[Line]:
+def _format_details(group: Sequence[ComparedFinding], most: int) -> list[Line]:
     remarks = dict.fromkeys(finding.remark for finding in group if finding.remark)
     return [*findings.details(group, most), *(Line(f"accepted_warnings: {remark}", 1) for remark in remarks)]
 
@@ -121,7 +121,7 @@ def _name_briefly(record: ShownRecord, group: Sequence[Finding]) -> str:
 
 
 def _offer_entries(record: ShownRecord, compared: Sequence[ComparedFinding], margin: str | None) -> Iterator[Line]:
-    """Yield the lines that accept the warnings. A known one that raises no alarm is left to `--verbose`."""
+    """Yield YAML lines to paste into `accepted_warnings`. Known warnings without an alarm need `--verbose`."""
     subjects: dict[str, list[str]] = {}
     for finding in compared:
         if finding.is_acceptable and (finding.raises_alarm or finding.is_news or record.verbose):
@@ -134,16 +134,18 @@ def _offer_entries(record: ShownRecord, compared: Sequence[ComparedFinding], mar
         margin = "  "
     else:
         yield Line(f"To accept a warning, add its line to accepted_warnings in {record.site_argument}:", style="dim")
-    reason = _quote(f"see {record.directory.name}")  # another reason than an earlier entry's, so it accepts anew
+    reason = _quote_for_yaml(
+        f"see {record.directory.name}"
+    )  # another reason than an earlier entry's, so it accepts anew
     for finding_id, names in subjects.items():
-        words = [_quote(name) for name in dict.fromkeys(names)]
+        words = [_quote_for_yaml(name) for name in dict.fromkeys(names)]
         subject = words[0]
         if len(words) > 1:
             subject = f"[{', '.join(words)}]"
         yield Line(f"{margin}- {{id: {finding_id}, subject: {subject}, reason: {reason}}}", literal=True)
 
 
-def _quote(text: str) -> str:
+def _quote_for_yaml(text: str) -> str:
     if _PLAIN_WORD.fullmatch(text):
         return text
     return json.dumps(text, ensure_ascii=False)

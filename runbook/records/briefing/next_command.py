@@ -1,4 +1,4 @@
-"""The command that follows a plan, or a verify that found drift."""
+"""The part of the briefing that names the command to run after a plan, or after a verify that found drift."""
 
 from __future__ import annotations
 

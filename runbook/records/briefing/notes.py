@@ -31,13 +31,13 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         elif record.verbose or level != NoteLevel.DETAIL:
             notes.append(origin + text)
     for text in notes:
-        yield from _hanging(f"note: {text}")
+        yield from _indent_continuation(f"note: {text}")
     for text in warnings:
-        yield from _hanging(f"⚠ {text}", "yellow")
+        yield from _indent_continuation(f"⚠ {text}", "yellow")
 
 
-def _hanging(text: str, style: str = "") -> Iterator[Line]:
-    """Indent the further lines of a text, so that none of them passes for a line of the briefing."""
+def _indent_continuation(text: str, style: str = "") -> Iterator[Line]:
+    """Yield a text with all lines but the first indented, so that none looks like a line of the briefing."""
     first, _, rest = text.partition("\n")
     yield Line(first, style=style, link="notes")
     if rest:

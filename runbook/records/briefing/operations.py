@@ -16,19 +16,19 @@ _STYLES = {mark.symbol: mark.tone.style for mark in MARKS.values()}
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield what an operation has found, changed, or would change."""
+    """Yield an operation's result: its conclusion's lines or its sections' tables, its findings, and its changes."""
     concluded = record.history.conclusion
     blocks: list[Iterable[Line]] = []
     if record.verbose or not concluded:
-        blocks += (_result(record, result) for result in record.history.results if result["kind"] != "findings")
-    blocks.append(map(_marked, concluded.get("lines", ())))
+        blocks += (_format_result(record, result) for result in record.history.results if result["kind"] != "findings")
+    blocks.append(map(_colour_by_symbol, concluded.get("lines", ())))
     if news.read_results(record):
         blocks.append(news.lines(record))
     else:
         blocks.append(findings.lines(record))
     if record.verbose or not concluded.get("covers_changes"):
         blocks.append(changes.lines(record))
-    yield from linked(paragraphs(*blocks), _link(record))
+    yield from linked(paragraphs(*blocks), _get_operation_link(record))
 
 
 def conclusion(record: ShownRecord) -> Iterator[Line]:
@@ -37,22 +37,23 @@ def conclusion(record: ShownRecord) -> Iterator[Line]:
         verdict = concluded["verdict"]
         if record.history.outcome.is_failure:  # a later section may have disproved it
             verdict = verdict.replace(f"{MARKS['ok'].symbol} ", "Reported before the run failed: ")
-        yield from linked(map(_marked, verdict.splitlines()), _link(record))
+        yield from linked(map(_colour_by_symbol, verdict.splitlines()), _get_operation_link(record))
         yield from (Line(command, 1, literal=True) for command in concluded["commands"])
 
 
-def _link(record: ShownRecord) -> str:
+def _get_operation_link(record: ShownRecord) -> str:
     """Return the id of the operation in the report; empty if the operation has not started."""
     runs = record.history.last_runs
     return record.links.of(runs[-1]) if runs else ""
 
 
-def _marked(text: str) -> Line:
-    """Colour a line by its first character. One that ends with a command is not wrapped."""
+def _colour_by_symbol(text: str) -> Line:
+    """Return a Line coloured by its leading symbol. A text that ends with a command is not wrapped."""
     return Line(text, style=_STYLES.get(text[:1], ""), literal=": runbook " in text)
 
 
-def _result(record: ShownRecord, result: Entry) -> Iterator[Line]:
+def _format_result(record: ShownRecord, result: Entry) -> Iterator[Line]:
+    """Yield the title and the table of a section's result. A table that a gate also shows needs `--verbose`."""
     yield Line(": ".join(filter(None, [f"{result['section']} {result['title']}", result["caption"]])), style="bold")
     if result.get("rows") and (record.verbose or not _is_in_a_gate(record, result["rows"])):
         import pandas as pd  # slow, and most briefings have no table

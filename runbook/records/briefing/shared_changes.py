@@ -49,7 +49,7 @@ class SharedChange:
 def shared_changes(record: ShownRecord) -> list[SharedChange]:
     """Return what was changed or found to differ, in the order of the run."""
     changes: dict[tuple[int, str, str], SharedChange] = {}
-    for chapter, section, step in _notable_steps(record):
+    for chapter, section, step in _find_notable_steps(record):
         word = step["status"]
         if section.mode is Mode.VERIFY and word == Status.WOULD_CHANGE:
             word = Outcome.DRIFT
@@ -58,7 +58,7 @@ def shared_changes(record: ShownRecord) -> list[SharedChange]:
     return list(changes.values())
 
 
-def _notable_steps(record: ShownRecord) -> Iterator[tuple[ChapterHistory, SectionHistory, Entry]]:
+def _find_notable_steps(record: ShownRecord) -> Iterator[tuple[ChapterHistory, SectionHistory, Entry]]:
     """Yield the changes of all attempts, and the differences that remain.
 
     A later section of a plan finds a difference again if it needs that change. Only the first listing is yielded.

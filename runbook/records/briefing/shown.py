@@ -1,4 +1,4 @@
-"""What every part of a briefing reads."""
+"""A record together with the options for showing it, which every part of a briefing takes."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class ShownRecord:
         return " ".join([f"runbook {mode}", self.site_argument, *words])
 
     def hosts(self, names: Iterable[str]) -> str:
-        """Name these hosts in the order of the parameter file; unless `verbose`, as `name_hosts` does."""
+        """Return the names as one text, in the order of the parameter file; abridged unless `verbose`."""
         if self.verbose:
             return ", ".join(outcomes.in_order(names, self.history.hosts))
         return name_hosts(names, self.history.hosts)

@@ -1,4 +1,4 @@
-"""The order of a briefing. A terminal keeps the last lines on the screen, and a page shows the first ones."""
+"""Join the parts of a briefing. The most important come last in a terminal, and first on a page."""
 
 from __future__ import annotations
 
@@ -13,40 +13,42 @@ from runbook.views.lines import Line, paragraphs
 
 def briefing(record: ShownRecord) -> list[Line]:
     """Return the briefing on a record. Scripts read its last two lines: the outcome with counts, and the directory."""
-    lines = _parts_or_reasons(_for_terminal, record, "read its report.html")
-    return [*lines, _counts(record), Line(str(record.directory), literal=True)]
+    lines = _arrange_or_fall_back(_arrange_for_terminal, record, "read its report.html")
+    return [*lines, _format_outcome_line(record), Line(str(record.directory), literal=True)]
 
 
 def report_summary(record: ShownRecord) -> list[Line]:
     """Return the briefing as `report.html` opens with it: the failures come first."""
-    return _parts_or_reasons(_for_report, record, "read the chapters below")
+    return _arrange_or_fall_back(_arrange_for_report, record, "read the chapters below")
 
 
-def _for_terminal(record: ShownRecord) -> list[Line]:
+def _arrange_for_terminal(record: ShownRecord) -> list[Line]:
+    """Return the parts of the briefing in the order for a terminal: failures and the next command last."""
     return paragraphs(
         notes.unfinished(record),
-        _subject(record),
+        _format_main_result(record),
         gates.lines(record),
-        _remarks(record),
+        _format_remarks(record),
         failures.lines(record),
         [*operations.conclusion(record), *next_command.lines(record)],
     )
 
 
-def _for_report(record: ShownRecord) -> list[Line]:
+def _arrange_for_report(record: ShownRecord) -> list[Line]:
+    """Return the parts of the briefing in the order for a page: failures first."""
     return paragraphs(
         notes.unfinished(record),
         failures.lines(record),
         operations.conclusion(record),
         gates.lines(record),  # a long plan would push an outage off the screen
-        _subject(record),
-        [_counts(record), *_remarks(record)],
+        _format_main_result(record),
+        [_format_outcome_line(record), *_format_remarks(record)],
         next_command.lines(record),
     )
 
 
-def _parts_or_reasons(parts: Callable[[ShownRecord], list[Line]], record: ShownRecord, hint: str) -> list[Line]:
-    """Return the parts or, if the record is malformed, only why its chapters failed."""
+def _arrange_or_fall_back(parts: Callable[[ShownRecord], list[Line]], record: ShownRecord, hint: str) -> list[Line]:
+    """Return `parts(record)` or, if the record is malformed, only why its chapters failed, and a warning."""
     try:
         return parts(record)
     except (*journal.MALFORMED, OSError) as error:  # the outcome must still be shown, and the record closed
@@ -54,7 +56,7 @@ def _parts_or_reasons(parts: Callable[[ShownRecord], list[Line]], record: ShownR
         return [*lines, Line(f"⚠ this record cannot be summed up ({error!r}): {hint}", style="yellow")]
 
 
-def _subject(record: ShownRecord) -> Iterator[Line]:
+def _format_main_result(record: ShownRecord) -> Iterator[Line]:
     if record.history.operation:
         yield from operations.lines(record)
     else:
@@ -62,11 +64,11 @@ def _subject(record: ShownRecord) -> Iterator[Line]:
     yield from map(Line, describe_active_checks(record.history.sections))
 
 
-def _remarks(record: ShownRecord) -> list[Line]:
+def _format_remarks(record: ShownRecord) -> list[Line]:
     return [*approvals.lines(record), *gaps.lines(record), *notes.lines(record)]
 
 
-def _counts(record: ShownRecord) -> Line:
+def _format_outcome_line(record: ShownRecord) -> Line:
     history = record.history
     counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
     return Line(f"{history.outcome_text}: {counts}", literal=True, link="chapters")

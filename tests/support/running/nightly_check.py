@@ -37,7 +37,7 @@ class NightlyCheck:
         self._patch = patch
         patch.setattr(chapter, "time", SimpleNamespace(time=lambda: self.now.timestamp()))
         patch.setattr(chapter, "datetime", SimpleNamespace(now=lambda _: self.now))
-        patch.setattr(notification, "_run", self._receive)
+        patch.setattr(notification, "_run_command", self._receive)
         patch.delenv(notification.VARIABLE, raising=False)
 
     @property

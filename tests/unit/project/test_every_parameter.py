@@ -242,7 +242,10 @@ class Cache(Parameters):
 
 def record(file: Path) -> object:
     """What a chapter names its record, whose signatures it accepts, and whom it notifies."""
-    with patch.object(notification, "_run", return_value=None) as notify, closing(Overview.open(file)) as chapter:
+    with (
+        patch.object(notification, "_run_command", return_value=None) as notify,
+        closing(Overview.open(file)) as chapter,
+    ):
         second = chapter.hosts().approval.second
         name = chapter.directory.name.split("-")[1]
         chapter.finish()

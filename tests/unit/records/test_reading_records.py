@@ -317,7 +317,7 @@ def test_index_reads_only_records_that_were_closed_since(outputs: Path, monkeypa
     index.write(outputs)
     before = index.rows(outputs)
     read = []
-    monkeypatch.setattr(listing, "_of_content", lambda name, *content: read.append(name) or RecordRow(record=name))
+    monkeypatch.setattr(listing, "_build_row", lambda name, *content: read.append(name) or RecordRow(record=name))
     assert index.rows(outputs)[:3] == before[:3]
     assert read == [before[3].record]  # it is not closed
 
@@ -369,11 +369,11 @@ def test_rows_of_an_older_index_are_not_reused(tmp_path: Path) -> None:
     closing.close(small(tmp_path))
     page = tmp_path / index.INDEX
     page.write_text(page.read_text().replace(f' data-version="{index.ROW_VERSION}"', ""))
-    assert index._known(tmp_path) == {}
+    assert index._read_cached_rows(tmp_path) == {}
 
 
 def test_damaged_index_is_replaced(tmp_path: Path) -> None:
     closing.close(small(tmp_path))
     (tmp_path / index.INDEX).write_text(index.render([]).replace(">[]<", '>[{"record": 5}]<'))
     index.write(tmp_path)
-    assert len(index._known(tmp_path)) == 1
+    assert len(index._read_cached_rows(tmp_path)) == 1

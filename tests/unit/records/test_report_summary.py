@@ -85,8 +85,8 @@ def test_commands_have_placeholders_instead_of_paths(tmp_path: Path) -> None:
 
 
 def test_the_data_directory_of_a_restore_is_no_placeholder() -> None:
-    assert report._placeholders([Line("move DIRECTORY.before-restore-TIME back")]) == []
-    assert report._placeholders([Line("runbook plan --notebooks NOTEBOOKS")]) == [
+    assert report._explain_placeholders([Line("move DIRECTORY.before-restore-TIME back")]) == []
+    assert report._explain_placeholders([Line("runbook plan --notebooks NOTEBOOKS")]) == [
         "`NOTEBOOKS` has the notebooks that were run."
     ]
 

@@ -1,4 +1,4 @@
-"""The commands with which to go on after a failure."""
+"""Build the commands that the briefing suggests after a failure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from runbook.remote.modes import Mode
 
 def filled(record: ShownRecord, hint: str) -> str:
     """Return a hint with this record and its parameter file in place of RECORD and SITE."""
-    hint = hint.replace("runbook apply --resume RECORD", _resume(record))
+    hint = hint.replace("runbook apply --resume RECORD", _build_resume_command(record))
     return re.sub(r"(?<= )SITE\b", lambda _: record.site_argument, hint)
 
 
@@ -22,7 +22,7 @@ def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
     if not history.options or any("--resume RECORD" in hint for failure in failures for hint in failure.hints):
         return ""
     if history.awaits_rollback:
-        return f"To complete the rollback: {_resume(record)}"
+        return f"To complete the rollback: {_build_resume_command(record)}"
     if history.operation:  # its hints tell whether it may be repeated
         return ""
     if history.mode is Mode.VERIFY and history.counts["would_change"]:
@@ -34,17 +34,17 @@ def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
     if was_rolled_back or any(failure.parameters for failure in failures) or (gates and history.inputs.get("plan")):
         return f"Then: {record.command(Mode.PLAN)}"
     if gates:
-        return f"To approve: {_resume(record)}{_approving(record, gates)}"
-    return f"To continue: {_resume(record)}"
+        return f"To approve: {_build_resume_command(record)}{_build_approve_options(record, gates)}"
+    return f"To continue: {_build_resume_command(record)}"
 
 
-def _resume(record: ShownRecord) -> str:
+def _build_resume_command(record: ShownRecord) -> str:
     operation = record.history.operation
     command = f"operate {operation}" if operation else "apply"
     return f"runbook {command} --resume {record.argument}"
 
 
-def _approving(record: ShownRecord, gates: Sequence[str]) -> str:
+def _build_approve_options(record: ShownRecord, gates: Sequence[str]) -> str:
     """Return the options that approve these gates. No other approval is renewed: its cost is not shown."""
     history = record.history
     options = "".join(f" --approve {gate}" for gate in dict.fromkeys(gates))

@@ -52,7 +52,7 @@ class Failure:
         return [hint for hint in hints if not any(hint in other for other in hints if other != hint)]
 
     def absorb(self, other: Failure) -> None:
-        """Add another occurrence of the same cause. The hint of a step is more precise than that of a check."""
+        """Merge another occurrence of the same cause into this failure. A step's hint replaces that of a check."""
         if other.hint and (not self.hint or (other.steps and not self.steps)):
             self.hint, self.keeps_hint = other.hint, other.keeps_hint
         if self.hosts and other.hosts and self.hosts[0] not in other.hosts:

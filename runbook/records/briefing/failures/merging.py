@@ -18,14 +18,14 @@ _NAME = re.compile(r"\w+(?:[-.]\w+)*")
 
 
 def merged(failures: Iterable[Failure], addresses: Mapping[str, str]) -> list[Failure]:
-    """Join the failures that differ only in their place, their time, and the name and address of their host.
+    """Merge failures that differ only in place, time, and their host's name and address into the first. Return these.
 
     The first of them gives the texts. `addresses` has the address of each host by its name.
     """
     causes: list[Failure] = []
     known: dict[str, Failure] = {}
     for failure in failures:
-        keys = _keys(failure, addresses)
+        keys = _build_cause_keys(failure, addresses)
         cause = next((known[key] for key in keys if key in known), None)
         if cause is None or _is_another_gate(failure, cause):
             cause = failure
@@ -58,7 +58,7 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
 
 
 def _find_explanation(failure: Failure, findings: Sequence[Failure], addresses: Mapping[str, str]) -> Failure | None:
-    """Return the finding on the dead hosts that a failed check, or a step without an answer, blames alone."""
+    """Return the dead-host finding that covers all hosts a failure blames, or None. May update `failure.blamed`."""
     if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
         return None
     for finding in findings:
@@ -78,8 +78,8 @@ def _is_another_gate(failure: Failure, cause: Failure) -> bool:
     return GateCost.recorded(failure.gate) != GateCost.recorded(cause.gate)
 
 
-def _keys(failure: Failure, addresses: Mapping[str, str]) -> list[str]:
-    """Return the texts by which a cause is recognised: as it is, without its host, and as an error would quote it."""
+def _build_cause_keys(failure: Failure, addresses: Mapping[str, str]) -> list[str]:
+    """Return the texts that identify a cause: without times, also without its host, and with `HOST: ` in front."""
     text = _TIME.sub("", failure.message + evidence(*failure.logs))
     own = {name for host in failure.hosts if host in addresses for name in (host, addresses[host])}
     anonymous = _NAME.sub(lambda name: "HOST" if name[0] in own else name[0], text)

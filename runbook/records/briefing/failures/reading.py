@@ -31,28 +31,28 @@ def failures_of(record: ShownRecord) -> Iterator[Failure]:
     for chapter in history.last_runs:
         if chapter.outcome.is_failure:
             for section in chapter.counted:
-                yield from _of_section(record, chapter, section)
-            yield from _of_ending(record, chapter)
+                yield from _read_section_failures(record, chapter, section)
+            yield from _read_chapter_ending(record, chapter)
     for reason in dict.fromkeys(filter(None, [history.interruption, history.stopped])):
-        yield _of_text(reason)
+        yield _parse_error_text(reason)
 
 
-def _of_text(text: str) -> Failure:
-    """Read what `str` makes of an error. Several problems, each with its own hint, stay one message."""
+def _parse_error_text(text: str) -> Failure:
+    """Split an error's text into a Failure's message and hint. A text with several hints stays one message."""
     if text.count(HINT) != 1:
         return Failure(text)
     message, _, hint = text.partition(HINT)
-    return Failure(message, _specific(hint))
+    return Failure(message, _drop_generic_hint(hint))
 
 
-def _specific(hint: str | None) -> str:
-    """Return a hint, unless it only advises another run: the briefing ends with that command."""
+def _drop_generic_hint(hint: str | None) -> str:
+    """Return a hint, or "" if it only advises another run: the briefing ends with that command."""
     if hint in (RERUN, RUN_AGAIN):
         return ""
     return hint or ""
 
 
-def _place(chapter: ChapterHistory, section: SectionHistory | None = None) -> str:
+def _name_place(chapter: ChapterHistory, section: SectionHistory | None = None) -> str:
     if section is not None and section.number and is_chapter_number(chapter.number):
         return f"section {section.number}"
     if section is not None and section.title:
@@ -60,8 +60,8 @@ def _place(chapter: ChapterHistory, section: SectionHistory | None = None) -> st
     return chapter_name(chapter.number, chapter.title)
 
 
-def _of_ending(record: ShownRecord, chapter: ChapterHistory) -> Iterator[Failure]:
-    """Yield why a chapter was cut short, unless the error of a section states that."""
+def _read_chapter_ending(record: ShownRecord, chapter: ChapterHistory) -> Iterator[Failure]:
+    """Yield a failure with the reason why a chapter was cut short, unless a section's error states it."""
     stopped = record.history.stopped
     cut = [section for section in chapter.counted if section.outcome is Outcome.DIED]
     reason = _CELL.sub("", chapter.reason or "")
@@ -72,33 +72,34 @@ def _of_ending(record: ShownRecord, chapter: ChapterHistory) -> Iterator[Failure
     if cut:
         reason = reason.removeprefix(f"section {cut[-1].number}: ") or "stopped before its end"
     if reason:
-        failure = _of_text(reason)
-        failure.places = [_place(chapter, section) for section in cut] or [_place(chapter)]
+        failure = _parse_error_text(reason)
+        failure.places = [_name_place(chapter, section) for section in cut] or [_name_place(chapter)]
         failure.link = record.links.of(cut[0] if cut else chapter)
         yield failure
 
 
-def _of_section(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Failure]:
-    failures = list(_of_events(section, set(record.history.hosts)))
-    if section.outcome is Outcome.FAILED and (error := _of_error(section, failures)):
+def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Failure]:
+    """Return a section's failures, from its steps, checks, error and findings, each with its place and link."""
+    failures = list(_read_event_failures(section, set(record.history.hosts)))
+    if section.outcome is Outcome.FAILED and (error := _build_error_failure(section, failures)):
         failures.append(error)
     if not failures:
         return []
-    _add_parts(section, failures)
-    failures[-1].state += _unchanged(chapter, section, set(record.history.hosts))
+    _attach_error_parts(section, failures)
+    failures[-1].state += _list_unchanged_hosts(chapter, section, set(record.history.hosts))
     for failure in failures:
-        failure.places = [_place(chapter, section)]
+        failure.places = [_name_place(chapter, section)]
         if chapter.format <= old_blame.LAST_FORMAT:
             failure.is_of_old_format = True
             failure.blamed = old_blame.find_blamed(failure, record.history.hosts)
-    failures = _with_findings(record, failures, _findings(record, chapter, section))
+    failures = _add_related_findings(record, failures, _read_diagnosis(record, chapter, section))
     for failure in failures:
         failure.link = record.links.of(section)
     return failures
 
 
-def _of_events(section: SectionHistory, hosts: Collection[str]) -> Iterator[Failure]:
-    """Yield the failed steps and checks, except those that the state of a host quotes, or an error without parts."""
+def _read_event_failures(section: SectionHistory, hosts: Collection[str]) -> Iterator[Failure]:
+    """Yield a failure for each failed step and check, unless the section's error already quotes it."""
     quoting = [item["text"] for item in section.failure.get("state", ())]
     if section.error and not section.failure:
         quoting = [section.error]
@@ -110,32 +111,33 @@ def _of_events(section: SectionHistory, hosts: Collection[str]) -> Iterator[Fail
         if may_be_quoted and any(text in longer for longer in quoting):
             continue
         if event["event"] == "step":
-            yield _of_step(event, text, section)
+            yield _build_step_failure(event, text, section)
         else:
-            yield from _of_check(event, text, hosts)
+            yield from _build_check_failures(event, text, hosts)
 
 
-def _of_step(step: Entry, text: str, section: SectionHistory) -> Failure:
+def _build_step_failure(step: Entry, text: str, section: SectionHistory) -> Failure:
+    """Return the failure of a step whose summary is `text`. A long output moves from the message to `logs`."""
     if section.error and section.failure.get("message"):  # a step of an API raises its own error, with findings
         text = text.replace(section.error, section.failure["message"])
-    failure = _of_text(text)
+    failure = _parse_error_text(text)
     failure.hosts = [step["host"]]
     failure.steps = [step["step"]]
     failure.blamed = frozenset(outcomes.list_blamed(step))
     failure.is_unanswered = step["status"] == Status.UNREACHABLE
-    if log := _log_of(step):
+    if log := _get_long_output(step):
         failure.message = failure.message.replace(f": {log}", " failed")
         failure.logs = [log]
     return failure
 
 
-def _log_of(step: Entry) -> str:
-    """Return what the script of a step has printed, if that is too long for a message."""
+def _get_long_output(step: Entry) -> str:
+    """Return the output of a step's script if it is too long for a message; otherwise ""."""
     output: str = step.get("output", "")
     return output if len(output.splitlines()) > SHORT else ""
 
 
-def _of_check(check: Entry, text: str, hosts: Collection[str]) -> Iterator[Failure]:
+def _build_check_failures(check: Entry, text: str, hosts: Collection[str]) -> Iterator[Failure]:
     """Yield a failure for each host if the evidence is a list of `HOST: PROBLEM`, and otherwise one."""
     hint = check.get("hint") or ""
     blamed = frozenset(outcomes.list_blamed(check))
@@ -148,8 +150,8 @@ def _of_check(check: Entry, text: str, hosts: Collection[str]) -> Iterator[Failu
         yield of_check(text, claims=[check["name"]], blamed=blamed)
 
 
-def _of_error(section: SectionHistory, failures: Sequence[Failure]) -> Failure | None:
-    """Return what the error of a section adds to the `failures` of its steps and checks."""
+def _build_error_failure(section: SectionHistory, failures: Sequence[Failure]) -> Failure | None:
+    """Return a failure for a section's error or refused gate; None if `failures` already state it."""
     parts = section.failure
     message = parts.get("message", "")
     if refused := [gate for gate in section.gates if gate["name"] == parts.get("gate")]:
@@ -157,29 +159,29 @@ def _of_error(section: SectionHistory, failures: Sequence[Failure]) -> Failure |
     if message and not any(message in failure.message for failure in failures):
         return Failure(message)
     if not failures or (section.error and not parts):
-        return _of_text(section.error or "failed")
+        return _parse_error_text(section.error or "failed")
     return None
 
 
-def _add_parts(section: SectionHistory, failures: Sequence[Failure]) -> None:
-    """Give each log to the failure on its host, and the other parts of the error to the last failure."""
+def _attach_error_parts(section: SectionHistory, failures: Sequence[Failure]) -> None:
+    """Add each log of the error to the failure on its host, and its state, parameters and hint to the last one."""
     parts, last = section.failure, failures[-1]
     for log in parts.get("logs", ()):
         failure = next((failure for failure in failures if log["host"] in failure.hosts), last)
         failure.hosts = failure.hosts or [log["host"]]
         failure.logs.append(log["text"])
-    logs = set(filter(None, map(_log_of, section.steps)))
+    logs = set(filter(None, map(_get_long_output, section.steps)))
     for item in parts.get("state", ()):
         text = item["text"]
         for log in logs:
             text = text.replace(log, evidence(log))
         last.state.append((item["host"], text))
     last.parameters += parts.get("parameters", ())
-    last.error_hints.append(_specific(parts.get("hint")))
+    last.error_hints.append(_drop_generic_hint(parts.get("hint")))
 
 
-def _unchanged(chapter: ChapterHistory, section: SectionHistory, hosts: set[str]) -> list[tuple[str, str]]:
-    """Return the state of the hosts that an apply has skipped, and on which the chapter has begun no change."""
+def _list_unchanged_hosts(chapter: ChapterHistory, section: SectionHistory, hosts: set[str]) -> list[tuple[str, str]]:
+    """Return (host, state text) for each host that an apply skipped, and on which the chapter began no change."""
     if section.mode is not Mode.APPLY:
         return []
     skipped = {step["host"] for step in section.steps if step["status"] == Status.SKIPPED}
@@ -192,8 +194,8 @@ def _unchanged(chapter: ChapterHistory, section: SectionHistory, hosts: set[str]
     return [(host, "not changed by this section") for host in sorted((skipped & hosts) - touched)]
 
 
-def _findings(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Finding]:
-    """Return the diagnosis of a section's error, and the one that a verify makes for the whole chapter."""
+def _read_diagnosis(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Finding]:
+    """Return the findings that diagnose a section's error, and those that a verify made for the whole chapter."""
     rows = list(section.failure.get("findings", ()))
     for result in record.history.results:
         if (result["chapter"], result["title"]) == (chapter.number, "Causes"):
@@ -210,13 +212,13 @@ def _findings(record: ShownRecord, chapter: ChapterHistory, section: SectionHist
     return findings
 
 
-def _with_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:
-    """Add the findings that concern the failures. A check is named under the findings on the hosts that it blames."""
+def _add_related_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:
+    """Return the failures and the related findings. In a verify, a finding absorbs the checks that blame its host."""
     if record.verbose:
-        return [*failures, *(_of_finding(finding, finding.evidence) for finding in findings)]
+        return [*failures, *(_build_finding_failure(finding, finding.evidence) for finding in findings)]
     hosts = set(record.history.hosts)
-    problems = [finding for finding in findings if _concerns(finding, failures, hosts)]
-    causes = [_of_finding(finding, finding.evidence.partition("\n")[0]) for finding in problems]
+    problems = [finding for finding in findings if _is_related(finding, failures, hosts)]
+    causes = [_build_finding_failure(finding, finding.evidence.partition("\n")[0]) for finding in problems]
     for cause in causes:
         if hosts.intersection(cause.hosts) and _blames_parameter(failures):
             cause.hint = cause.command = ""  # they would edit the host, which the next apply undoes
@@ -236,7 +238,7 @@ def _blames_parameter(failures: Sequence[Failure]) -> bool:
     return any(parameter["mentioned"] for failure in failures for parameter in failure.parameters)
 
 
-def _concerns(finding: Finding, failures: Sequence[Failure], hosts: set[str]) -> bool:
+def _is_related(finding: Finding, failures: Sequence[Failure], hosts: set[str]) -> bool:
     """Return whether a finding may explain these failures, and adds to what they state."""
     if finding.severity != Severity.PROBLEM:
         return False
@@ -250,7 +252,7 @@ def _concerns(finding: Finding, failures: Sequence[Failure], hosts: set[str]) ->
     return not (is_local and failed and named) or bool(failed & named)
 
 
-def _of_finding(finding: Finding, shown: str) -> Failure:
+def _build_finding_failure(finding: Finding, shown: str) -> Failure:
     message = f"{finding.cause}\n{shown}".strip()
     if finding.severity != Severity.PROBLEM:
         message = f"{finding.severity}: {message}"

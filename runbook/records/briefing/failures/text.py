@@ -1,4 +1,4 @@
-"""The lines of the failures."""
+"""Format the failures of a record as lines of the briefing."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ NAMED = 3
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield an entry for each cause, what is unknown or unfinished, and the next commands."""
+    """Yield the lines for each cause, then for unknown results and unfinished parts, then the next commands."""
     history = record.history
     addresses = {host["name"]: host.get("address", "") for host in history.opened["parameters"]["hosts"]}
     failures = merged(failures_of(record), addresses)
     if not record.verbose:
         failures = group_by_dead_host(failures, addresses)
     for failure in failures:
-        yield from _entry(record, failure)
-    yield from (Line(text, style="yellow", literal=True, link="failures") for text in _unknown(record))
+        yield from _format_failure(record, failure)
+    yield from (Line(text, style="yellow", literal=True, link="failures") for text in _merge_unknown_results(record))
     yield from (Line(text, style="yellow", literal=True) for text in history.unfinished)
     if not failures:
         return
@@ -39,9 +39,10 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         yield Line(f"Whole log: runbook record show {record.argument} --failed", style="dim", literal=True)
 
 
-def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
+def _format_failure(record: ShownRecord, failure: Failure) -> Iterator[Line]:
+    """Yield the lines of one failure: heading, log, checks, suspected parameters, state of the hosts, and hints."""
     cause, *further = failure.message.split("\n")
-    yield Line(_heading(record, failure, cause), style="bold red", link=failure.link)
+    yield Line(_format_heading(record, failure, cause), style="bold red", link=failure.link)
     if failure.gate:
         yield from gates.cost_lines(record, failure.gate)
     yield from (Line(text, 1) for text in further)
@@ -51,9 +52,9 @@ def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
         yield Line(f"log: {line}", 1)
     if failure.claims:
         label = "explains the failed check" if failure.is_dead_host else "failed check"
-        yield Line(f"{label}: {_some(record, failure.claims)}", 1)
-    yield from (Line(text, 1) for text in _parameters(record, failure.parameters))
-    for text, hosts in _by_text(failure.state).items():
+        yield Line(f"{label}: {_abbreviate_names(record, failure.claims)}", 1)
+    yield from (Line(text, 1) for text in _format_suspected_parameters(record, failure.parameters))
+    for text, hosts in _group_names_by_text(failure.state).items():
         yield Line(f"{record.hosts(hosts)}: {text}", 1)
     yield from (Line(f"hint: {filled(record, hint)}", 1) for hint in failure.hints)
     if failure.command:
@@ -62,42 +63,42 @@ def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
         yield Line(f"shown for {failure.hosts[0]}; likewise for the others", 1, "dim")
 
 
-def _heading(record: ShownRecord, failure: Failure, cause: str) -> str:
-    """Return `✗ HOSTS: STEP: CAUSE (PLACE)`. A cause that fails many steps is not about one of them."""
+def _format_heading(record: ShownRecord, failure: Failure, cause: str) -> str:
+    """Return `✗ HOSTS: STEP: CAUSE (PLACE)`. The steps are left out if there are more than `NAMED`."""
     steps = list(dict.fromkeys(failure.steps))
     if len(steps) > NAMED:
         steps = []
     hosts = record.hosts(failure.hosts)
     heading = ": ".join(filter(None, [hosts, ", ".join(steps), cause.removeprefix(f"{hosts}: ")]))
     if failure.places:
-        heading += f" ({_places(record, failure.places)})"
+        heading += f" ({_format_places(record, failure.places)})"
     return f"✗ {heading}"
 
 
-def _places(record: ShownRecord, places: Sequence[str]) -> str:
+def _format_places(record: ShownRecord, places: Sequence[str]) -> str:
     if len(set(places)) > 1 and all(place.startswith("section ") for place in places):
-        return f"sections {_some(record, (place.removeprefix('section ') for place in places))}"
-    return _some(record, places)
+        return f"sections {_abbreviate_names(record, (place.removeprefix('section ') for place in places))}"
+    return _abbreviate_names(record, places)
 
 
-def _some(record: ShownRecord, names: Iterable[str]) -> str:
+def _abbreviate_names(record: ShownRecord, names: Iterable[str]) -> str:
     distinct = list(dict.fromkeys(names))
     return first(distinct, len(distinct) if record.verbose else NAMED)
 
 
-def _parameters(record: ShownRecord, parameters: Iterable[Entry]) -> Iterator[str]:
-    """Yield where the suspected values are written, and why they are suspected."""
+def _format_suspected_parameters(record: ShownRecord, parameters: Iterable[Entry]) -> Iterator[str]:
+    """Yield a line for each reason why parameters are suspected, with their names, files and lines."""
     places = []
     for parameter in parameters:
         file = record.name_file(parameter["file"])
         reason = "the error mentions" if parameter["mentioned"] else "possible cause: this run changed"
         places.append((f"{parameter['field']} ({file}:{parameter['line']})", reason))
-    for reason, fields in _by_text(places).items():
-        yield f"{reason} {_some(record, fields)}"
+    for reason, fields in _group_names_by_text(places).items():
+        yield f"{reason} {_abbreviate_names(record, fields)}"
 
 
-def _unknown(record: ShownRecord) -> Iterator[str]:
-    """Yield `History.unknown`, with one line for a change that was started on several hosts."""
+def _merge_unknown_results(record: ShownRecord) -> Iterator[str]:
+    """Yield the lines of `History.unknown`, merging those of one change that was started on several hosts."""
     started: dict[tuple[str, str], list[str]] = {}
     others = []
     for line in record.history.unknown:
@@ -112,7 +113,7 @@ def _unknown(record: ShownRecord) -> Iterator[str]:
     yield from others
 
 
-def _by_text(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+def _group_names_by_text(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
     """Group pairs of a name and a text: return the names by their text."""
     names: dict[str, list[str]] = {}
     for name, text in pairs:
