@@ -92,7 +92,9 @@ class LostHosts:
         had_marathon = self._had_role("marathon")
         views = _ask_marathon_instances(self.survivors) if had_marathon else []
         if signs := list(self._find_signs_of_life(views)):
-            hint = "if it runs behind a firewall, switch it off; if it failed just now, run this again in two minutes"
+            hint = (
+                "if it runs behind a firewall, switch it off; if it has just failed, repeat this command in 2 minutes"
+            )
             return CheckOutcome(False, "; ".join(signs), hint=hint)
         gaps = []
         if had_marathon and not any(view.leader for view in views):
@@ -173,7 +175,7 @@ def _check_no_port_open(host: HostParameters, others: set[int]) -> CheckOutcome:
     answers = dict(zip(ports, run_concurrently(attempt, ports), strict=True))
     if accepted := [str(port) for port, answer in answers.items() if answer is True]:
         text = f"{host.name} is declared lost, but answers at port {', '.join(accepted)}"
-        hint = "repair the login and remove it from `lost`, so that its daemons are stopped; or switch it off"
+        hint = "switch the host off; or fix its SSH login and remove it from `lost`, so that its daemons get stopped"
         return CheckOutcome(False, text, hint=hint, final=True)
     for port, answer in answers.items():
         if isinstance(answer, TunnelFailed):

@@ -245,7 +245,7 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
     cluster was locked, are no longer true.
     """
     if not record.claim(directory):
-        raise RecordError(f"{directory}: another process writes this record", "wait until it ends")
+        raise RecordError(f"{directory}: another process is writing this record", "wait until it ends")
     try:
         history = record.history_of(directory)
         earlier = len(history.attempts)
@@ -253,7 +253,7 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
             message = f"{directory}: another process has resumed this record in the meantime"
             raise RecordError(message, f"run: runbook record show {directory}")
         if "overtaken" in entry and (more := set(overtaken(directory, history)) - set(entry["overtaken"])):
-            raise RecordError(f"{min(more)} has changed the site in the meantime", "run the command again")
+            raise RecordError(f"{min(more)} has changed the site in the meantime", "repeat this command")
         started = {"event": "attempt_started", "attempt": earlier + 1, "format": record.FORMAT}
         with record.journal_of(directory) as file:
             file.append({**started, **record.origin(), **entry})

@@ -109,7 +109,7 @@ def _open_regular_file(path: Path, largest: int) -> Iterator[BufferedReader]:
         if not stat.S_ISREG(status.st_mode):
             raise NotAFile(f"{path}: not a regular file", "restore the original file")
         if status.st_size > largest:
-            raise RecordError(f"{path}: {status.st_size} bytes are more than the limit of {largest}")
+            raise RecordError(f"{path}: its size of {status.st_size} bytes exceeds the limit of {largest}")
         yield file
 
 
@@ -138,7 +138,7 @@ def writing(path: Path) -> Iterator[None]:
     except OSError as error:
         raise RecordError(
             f"{path}: cannot be written: {error.strerror or error}",
-            "free disk space or correct the permissions, then run again; journal.jsonl has what happened so far",
+            "free disk space or correct the permissions, then repeat this command; journal.jsonl has the events so far",
         ) from error
 
 

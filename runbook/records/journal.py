@@ -189,7 +189,7 @@ class Journal:
         """Return the RecordError that reports a failure to open or write the journal."""
         return RecordError(
             f"{self.path}: cannot write the journal: {error.strerror or error}",
-            "free disk space or correct the permissions, then run again; no change is made without a record",
+            "free disk space or correct the permissions, then repeat this command; no change is made without a record",
         )
 
 

@@ -49,7 +49,7 @@ class Pruning:
             if directory not in removable and (plan := _read_plan_name(directory)) in names[: len(removable)]:
                 del removable[names.index(plan) :]
                 obstacle = (
-                    f"{outputs / plan}: the reviewed plan of {directory.name}: this record and later ones are kept"
+                    f"{outputs / plan} is the reviewed plan of {directory.name}: this record and later ones are kept"
                 )
         return cls(outputs, removable, obstacle)
 

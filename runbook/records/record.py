@@ -183,7 +183,9 @@ def find(reference: str, outputs: Path) -> Path:
     matches = present[-1:] if reference == "last" else [other for other in present if other.name.startswith(reference)]
     if len(matches) > 1:
         names = ", ".join(match.name for match in matches[:3])
-        raise RecordError(f"{reference}: {len(matches)} records match: {names}, …", "give more of the name")
+        raise RecordError(
+            f"{reference}: {len(matches)} records match: {names}, …", "give a longer prefix of the record's name"
+        )
     if not matches:
         raise NoSuchRecord(f"{reference}: no such record in {outputs}", "run: runbook record list")
     return matches[0]

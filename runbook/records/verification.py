@@ -166,7 +166,7 @@ def _verify_open(result: Verification, parsed: ParsedJournal, chain: Chain) -> N
     moved = (directory / name for name in result.list_files() if name.startswith(f"{attempts.DIRECTORY}/"))
     result.faults += [Fault(path, 0, "added") for path in moved if path not in result.earlier]
     if not result.faults:
-        result.notes.append(f"{record.name_of(directory)}: never closed, so that only its journal can be verified")
+        result.notes.append(f"{record.name_of(directory)}: never closed, so only its journal can be verified")
         result.notes += [f"{fault.file.name} line {fault.line}: {fault.message}" for fault in torn]
 
 

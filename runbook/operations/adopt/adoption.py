@@ -144,7 +144,7 @@ def _compare_with_hosts(draft: Draft, site: Site, readings: Mapping[str, AsFound
     for role in filter(skipped.get, ROLES):
         titles.setdefault(", ".join(skipped[role]), []).append(ROLES[role].title)
     for names, services in titles.items():
-        hint = "`verify` cannot compare them there; the head of the parameter file has the cause"
+        hint = "`verify` cannot compare these services there; the comment at the top of the parameter file says why"
         yield Finding(names, NOT_COMPARED, ", ".join(services), hint, Severity.UNKNOWN)
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = replace(hosts, as_found=readings).only(*draft.having())
@@ -234,7 +234,7 @@ def _report_unread_parts(discovery: Discovery, workload: MarathonWorkload) -> It
             hint = "repair Docker, then run `adopt` again: the registry or its web UI may be missing"
             yield Finding(host.login, "the containers could not be read", host.containers.problem, hint)
         for part, cause in host.unread.items():
-            hint = "repair that, then run `adopt` again: parameters that depend on it may have their defaults"
+            hint = "fix this error on the host, then run `adopt` again: some parameters may wrongly have their defaults"
             yield Finding(host.login, f"could not be read: {part}", cause, hint, Severity.UNKNOWN)
     for problem in filter(None, (*discovery.problems, workload.problem)):
         hint = "give this machine access to the service, then run `adopt` again: hosts or apps may be missing"

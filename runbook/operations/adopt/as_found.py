@@ -25,7 +25,7 @@ from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
 from runbook.site.values import is_scratch
 
-UNDO = "the parameters have the running value: undo that edit, or read the plan before an apply"
+UNDO = "the parameters have the running value: undo the edit on the host, or read the plan before an apply"
 """The hint for a setting with a parameter of its own that waits for a restart."""
 
 _RISKS = {

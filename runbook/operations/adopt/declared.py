@@ -67,7 +67,7 @@ def _list_pending_settings(host: ClusterHost, role: DaemonRole) -> tuple[str, ..
 
 def _build_pending_warning(host: ClusterHost, role: DaemonRole) -> Finding:
     evidence = f"{role}: the next start activates {', '.join(_list_pending_settings(host, role))}"
-    hint = f"undo that edit, or declare the value in {DECLARED_IN[role][0]} and read the plan"
+    hint = f"undo the edit on the host, or declare the value in {DECLARED_IN[role][0]} and read the plan"
     return Finding(host.name, "a setting is not in force", evidence, hint, Severity.WARNING)
 
 

@@ -160,7 +160,7 @@ class Draft:
             if "marathon" in roles and marathon_packaging(own) != marathon_packaging(version or ""):
                 self.mark_read_only(host, f"Marathon {own} takes its flags from other places than {version}")
             if version_numbers(own) != version_numbers(version or ""):
-                evidence, hint = f"{name} is {version}, and this host has {own}", "it keeps that by its `overrides`"
+                evidence, hint = f"{name} is {version}, and this host has {own}", "its `overrides` keep that version"
                 self.findings.append(
                     Finding(host, "the hosts have different versions", evidence, hint, Severity.WARNING)
                 )
@@ -175,7 +175,7 @@ class Draft:
         on_host = {host: process.host_path(path) for host, (path, process) in paths.items() if process}
         if inside := [host for host, path in on_host.items() if path is None]:
             evidence = f"{name}: {paths[inside[0]][0]} is in no mount of the container"
-            hint = "the parameter does not describe it; mount it on the host if its content must outlive the container"
+            hint = "the parameter omits this path; mount it on the host if its content must outlive the container"
             cause = "a directory only in a container"
             self.findings.append(Finding(", ".join(inside), cause, evidence, hint, Severity.WARNING))
         if on_host or not paths:

@@ -108,7 +108,9 @@ def _find_only_election(zookeeper: KazooClient) -> Election:
     for paths in (tops, (path for top in tops for path in _list_child_paths(zookeeper, top))):
         used = [path for path in paths if any("/json.info_" in child for child in _list_child_paths(zookeeper, path))]
         if len(used) > 1:
-            raise UnexpectedAnswer(f"several clusters use this ZooKeeper: {', '.join(used)}", "name a master")
+            raise UnexpectedAnswer(
+                f"several clusters use this ZooKeeper: {', '.join(used)}", "pass a master's host to `adopt`"
+            )
         if used:
             return read_election(zookeeper, used[0])
     return Election()
@@ -123,7 +125,7 @@ def _list_child_paths(zookeeper: KazooClient, path: str) -> list[str]:
 
 def _fetch_cluster_state(site: Site, addresses: Sequence[str]) -> ClusterState:
     if not addresses:
-        raise ServiceError("no master is known that this machine can ask", "name the host of a master")
+        raise ServiceError("found no Mesos master to query from this machine", "pass a master's host to `adopt`")
     protection = Protection.of_mesos(site)
     urls = map(protection.url, dict.fromkeys(addresses))
     with Masters(MesosMaster(url, protection=protection) for url in urls) as masters:
@@ -171,7 +173,7 @@ def _find_marathon_instances(site: Site, framework: FrameworkRecord) -> list[str
     Marathon is asked at its framework's `webui_url`, which may be a proxy's.
     """
     if not (address := _parse_web_address(framework)):
-        raise ServiceError("it has no webui_url", "name the host of an instance")
+        raise ServiceError("Marathon's framework has no webui_url", "pass a host that runs Marathon to `adopt`")
     with marathon_at(site, [address]) as marathon:
         info = marathon.info()
     if url := zookeeper_url((info.get("zookeeper_config") or {}).get("zk") or ""):

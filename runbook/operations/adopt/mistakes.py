@@ -58,7 +58,7 @@ def left_behind(site: Site, hosts: Hosts) -> Iterator[Finding]:
     for host, items in leftovers.ask(site, hosts).items():
         for item in items:
             if isinstance(item, Unknown):
-                hint = "repair that, then verify chapter 0"
+                hint = "fix this error on the host, then verify chapter 0"
                 yield Finding(host, "some leftovers could not be read", str(item), hint, Severity.UNKNOWN)
             else:
                 cause = f"{item.section}: left by a manual installation"

@@ -61,7 +61,7 @@ class NightlyOptions:
             key_file = private.directory_of(path) / KEY
             if key_file.resolve().is_relative_to(self.store.resolve()):
                 message = f"{self.store} would contain the key of its backups"
-                raise ParameterError.of(COMMAND_LINE, "--backups", message, "name a directory of its own")
+                raise ParameterError.of(COMMAND_LINE, "--backups", message, "name a separate directory for the backups")
             Store.require_usable(self.store)
             _read_existing_key(key_file)
 
@@ -121,7 +121,9 @@ class NightlyOptions:
             if not stored:
                 files.contents[path] = f"{value}\n"
             elif stored != value:
-                raise RunbookError(f"{path}: differs from the current {name}", "move this file away, and adopt again")
+                raise RunbookError(
+                    f"{path}: differs from the current {name}", "move this file away, then repeat this command"
+                )
             parent[key] = f"file:./{directory.name}/{path.name}"
             draft.notes.pop(place, None)
             files.fields.append(name)
@@ -136,7 +138,7 @@ def _read_existing_key(path: Path) -> Any:
         return pyrage.x25519.Identity.from_str(line)
     except (OSError, ValueError, pyrage.IdentityError):
         hint = "move it away, and keep it: earlier backups may need it"
-        raise RunbookError(f"{path}: not a readable file with one key of age", hint) from None
+        raise RunbookError(f"{path}: cannot be read, or does not contain exactly one age key", hint) from None
 
 
 def _find_non_file_references(data: Section, site: Site) -> Iterator[tuple[Place, SecretReference, Any, str | int]]:

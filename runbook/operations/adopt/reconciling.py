@@ -25,7 +25,7 @@ def mismatches(discovery: Discovery, hosts: Sequence[ClusterHost]) -> Iterator[F
     masters = sum("mesos_master" in host.roles for host in hosts)
     for host in hosts:
         for role, cause in host.omitted.items():
-            hint = "add the role by hand if you can: a rollout treats the host as one that must not run this service"
+            hint = "add the role by hand if you can: without it, a rollout assumes that this service must not run there"
             yield Finding(host.name, "a service is not in the parameters", f"{role}: {cause}", hint)
         if host.survey:
             yield from _compare_roles(discovery, host, host.survey)
@@ -68,7 +68,7 @@ def _compare_quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iter
     quorum, majority = survey.daemon(MASTER).flag("quorum"), masters // 2 + 1
     if survey.runs("mesos_master") and quorum not in (None, str(majority)):
         evidence = f"its quorum is {quorum}, and the majority of the masters found is {majority} of {masters}"
-        hint = "if a master is stopped, add its host and role; until they fit, no master is restarted"
+        hint = "if a master is stopped, add its host and role; no master is restarted until the quorum is that majority"
         yield Finding(host.name, "the quorum does not fit the masters", evidence, hint)
 
 

@@ -178,10 +178,10 @@ def _judge_rebuildability(store: Store, hosts: Hosts) -> Iterator[Finding]:
         for unknown in (item for item in items if isinstance(item, Unknown)):
             cause = "it is unknown whether it could be rebuilt"
             yield Finding(
-                host, cause, unknown.cause, "repair that on the host", Severity.UNKNOWN, id="backup.rebuild-unknown"
+                host, cause, unknown.cause, "fix this error on the host", Severity.UNKNOWN, id="backup.rebuild-unknown"
             )
         if missing := [item for item in items if isinstance(item, str)]:
-            hint = f"{MAKE}; keep your own copy of what that run names as not saved, then accept this warning"
+            hint = f"{MAKE}; keep your own copy of any software that it cannot save, then accept this warning"
             evidence = f"{backup.id} lacks {first(missing, 5)}"
             finding = Finding(
                 host, "could not be rebuilt", evidence, hint, Severity.WARNING, id="backup.not-rebuildable"

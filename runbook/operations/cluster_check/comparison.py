@@ -174,7 +174,7 @@ class SectionComparison:
             if entry.until and entry.until < today:
                 remark = f"it was accepted until {entry.until}"
             elif not covered.keys() >= set(items):
-                remark = "what was accepted did not include this"
+                remark = "the accepted warning did not include this item"
             elif any(_has_grown(finding.measure, covered[item]) for item in items):
                 remark = "it is worse than when it was accepted"
             else:

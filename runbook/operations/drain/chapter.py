@@ -368,7 +368,9 @@ class DrainSlaves(SlaveOperation):
             ]
             result = run_command(host.name, words, preconditions, lock)
         if result.status is Status.FAILED:
-            hint = f"{host.name} stays drained: repair it and run this again, or run the operation return_slaves"
+            hint = (
+                f"{host.name} stays drained: fix the error and repeat this command, or run the operation return_slaves"
+            )
             raise StepFailed(f"{result.summary}\n{result.diff}".rstrip(), hint)
         self.store(host.name, lambda: "maintained")
 

@@ -58,7 +58,7 @@ def command_lock(site: Site, host: HostParameters) -> Iterator[int]:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            hint = f"wait until it has ended, then run this again; `fuser -v {path}` lists its processes"
+            hint = f"wait until it has ended, then repeat this command; `fuser -v {path}` lists its processes"
             raise LockHeld(f"{host.name}: the maintenance command of an earlier run is still running", hint) from None
         yield file.fileno()
         fcntl.flock(file, fcntl.LOCK_UN)  # also for daemons that the command has left behind
@@ -135,7 +135,7 @@ def _interrupt_command(process: subprocess.Popen[bytes]) -> str:
         os.killpg(process.pid, signal.SIGINT)
     if _wait_for_exit(process, GRACE):
         return f"was interrupted, and {_describe_exit(process)}"
-    return f"was interrupted, and still runs as process {process.pid}: let it end before you run this again"
+    return f"was interrupted, and still runs as process {process.pid}: let it end before you repeat the drain"
 
 
 def _read_last_lines(output: IO[bytes]) -> list[str]:

@@ -29,7 +29,7 @@ from runbook.steps.services import starts
 
 ROUNDS = 8
 """Maximum number of scale-up rounds per app. Each task that Marathon places on the draining slave needs one more."""
-AGAIN = "run this again, which plans with the current state; or undo the drain with the operation return_slaves"
+AGAIN = "repeat this command to plan from the current state, or undo the drain with the operation return_slaves"
 
 
 def _collect_task_ids(app: MarathonApp) -> set[str]:
@@ -174,6 +174,6 @@ def started_slave(forecast: Forecast) -> Service:
     if not (problem or forecast.abandons_tasks):
         return add_task_gate(Service(SLAVE, has_guards=True), forecast, forecast.has_destroyed)
     text = problem or f"it has no registration: {describe_loss(forecast.tasks, forecast.executors)}"
-    refusal = CheckOutcome(False, text, hint="start the slave with chapter 3, then run this again", final=True)
+    refusal = CheckOutcome(False, text, hint="start the slave with chapter 3, then repeat this command", final=True)
     claim = Precondition(f"the slave on {forecast.host} can start", lambda: refusal)
     return Service(SLAVE, has_guards=True, guard=lambda host, change: [claim] if starts(change) else [])

@@ -306,7 +306,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         site = self._transition.overlap("mesos_slave")
         unit = self.on([host]).ask(Unit(SLAVE))[host.name]
         if isinstance(unit, Unknown):
-            hint = f"check `systemctl status {SLAVE}` there, then run this again"
+            hint = f"check `systemctl status {SLAVE}` there, then repeat this command"
             message = f"{host.name}: could not determine whether {SLAVE} runs: {unit.cause}"
             raise unit.unreachable or StepFailed(message, hint)
         idle = Precondition(f"{host.name} runs no task", lambda: MesosWorkload.ask(self.hosts(), host.name).empty())
@@ -341,7 +341,7 @@ def _check_ssh(hosts: Hosts) -> CheckOutcome:
     """Check that the hosts run commands over SSH."""
     for name, output in hosts.run(":", deadline=20.0).items():
         if output.error is not None:
-            hint = output.error.hint or "repair it"
+            hint = output.error.hint or "fix this error on the host"
             if type(output.error) is HostUnreachable:  # every subclass follows an answer of the host or its gateway
                 hint += f"; if it leaves the site and is switched off for good, add -p lost={name}"
             return CheckOutcome(False, f"{name}: {output.error.message}", hint=hint).blaming(name)

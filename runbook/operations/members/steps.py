@@ -39,7 +39,7 @@ def data_directories(site: Site, host: str, config: ZooCfg) -> tuple[str, ...]:
     if not posixpath.isabs(logs):
         raise StepFailed(
             f"{host}: zoo.cfg has dataLogDir={logs}, which depends on the directory in which ZooKeeper is started",
-            "write the absolute path there, and run this again",
+            "write an absolute path in zoo.cfg, then repeat this command",
         )
     return tuple(dict.fromkeys((zookeeper_data(site), posixpath.normpath(f"{logs}/version-2"))))
 
@@ -94,5 +94,5 @@ def require_empty(hosts: Hosts, directory: str) -> None:
             raise StepFailed(
                 f"{host}: {directory} has data, but a new member must start without any",
                 "make sure that no other cluster uses this data or counts on its daemon; then stop the daemon there "
-                "if it runs, move the directory away, and run this again",
+                "if it runs, move the directory away, and repeat this command",
             )

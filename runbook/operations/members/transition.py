@@ -280,14 +280,14 @@ class Transition:
             kept = [name for name in entries if any(self.site.as_found.get(name, {}).values())]
             if kept and self.changes(role):
                 message = f"as_found keeps {', '.join(kept)}, which must follow the hosts with the role {role}"
-                yield message, "remove that from both files, and apply the previous one first"
+                yield message, "remove these entries from both files, and apply the previous file first"
 
     def _find_unsafe_master_changes(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint if masters are replaced while their number changes, or the quorum change is unsafe."""
         joining = len(self.joining("mesos_master"))
         leaving = len(self.leaving("mesos_master"))
         if joining and leaving and joining != leaving:
-            yield "masters are replaced and their number changes", "do one after the other, in two runs"
+            yield "masters are replaced and their number changes", "make these two changes in separate runs"
         if self.previous.quorum != self.site.quorum:
             try:
                 quorum_consequence(self.previous.quorum, self.site.quorum)

@@ -253,7 +253,7 @@ class MoveRegistry(Operation):
             raise StepFailed(
                 f"{self.site.registry_address} lacks the image of {plural(len(missing), 'app')}, left unchanged: "
                 + ", ".join(f"{app} ({ImageName.parse(image)})" for app, image in missing.items()),
-                "push these images there, or give the apps other images; then run this again",
+                "push these images there, or give the apps other images; then repeat this command",
             )
 
     def _ensure_image(self, image: str) -> bool:

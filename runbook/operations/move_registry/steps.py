@@ -133,7 +133,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
             client.copy(self.source, manifest, manifest.digest, copied)  # the long part; it touches no tag
             if client.find_digest(repository, tag) not in (None, observed.get(name), manifest.digest):
                 raise StepFailed(
-                    f"{name} was pushed to the new registry during the copy, and is kept", "run this again"
+                    f"{name} was pushed to the new registry during the copy, and is kept", "repeat this command"
                 )
             client.copy(self.source, manifest, tag, copied)
 
@@ -170,7 +170,7 @@ def has_image(site: Site, image: str) -> CheckOutcome:
     with Registry.of(site) as registry:
         digest = registry.find_digest(*name)
     text = f"{name} is {digest}" if digest else f"{site.registry_address} has no {name}"
-    return CheckOutcome(digest is not None, text, hint="push the image there, and run this again", final=True)
+    return CheckOutcome(digest is not None, text, hint="push the image there, then repeat this command", final=True)
 
 
 @dataclass(frozen=True)
@@ -191,8 +191,8 @@ class AppImage(NamedAppStep[App]):
         if image_of(state) == self.image:
             return None
         if self.former and image_of(state) != self.former:
-            message = f"{self.app} has got the image {image_of(state)} meanwhile, instead of {self.former}"
-            raise StepFailed(message, "run this again")
+            message = f"{self.app} was changed to the image {image_of(state)} during the move; expected {self.former}"
+            raise StepFailed(message, "repeat this command")
         consequence = f"replace the tasks of {self.app} with tasks of {self.image}"
         change = Change("change image", f"-{image_of(state)}\n+{self.image}\n", gate=CHANGE, consequence=consequence)
         return self.guarded(change, state)

@@ -21,7 +21,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     too_large = [step["step"] for _, section in record.sections for step in section.steps if step.get("lacks_room")]
     if too_large:
         yield Line(f"The slaves have no room for {first(too_large, NAMED)}.", style="bold")
-        again = f"Make room or ask for less, then plan again: {record.command(Mode.PLAN)}"
+        again = f"Free resources or request fewer, then plan again: {record.command(Mode.PLAN)}"
         yield Line(again, style="bold", literal=True)
     elif history.mode is Mode.PLAN and (has_work or expected_gates(history.sections)):
         command = f"operate {history.operation} --mode apply" if history.operation else "apply"

@@ -53,7 +53,7 @@ def _arrange_or_fall_back(parts: Callable[[ShownRecord], list[Line]], record: Sh
         return parts(record)
     except (*journal.MALFORMED, OSError) as error:  # the outcome must still be shown, and the record closed
         lines = [Line(f"✗ {reason}") for _, reason in record.history.failures]
-        return [*lines, Line(f"⚠ this record cannot be summed up ({error!r}): {hint}", style="yellow")]
+        return [*lines, Line(f"⚠ this record cannot be summarized ({error!r}): {hint}", style="yellow")]
 
 
 def _format_main_result(record: ShownRecord) -> Iterator[Line]:

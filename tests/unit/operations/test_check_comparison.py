@@ -191,7 +191,7 @@ def test_another_level_address_or_version_is_not_accepted(night, check, finding_
     accept(check, finding)
     night(finding)
     assert check.mail is None
-    assert "what was accepted did not include this" in night(replace(finding, evidence=later))
+    assert "the accepted warning did not include this item" in night(replace(finding, evidence=later))
 
 
 def test_new_notes_do_not_crowd_a_known_alarm_out_of_the_record(night, monkeypatch) -> None:

@@ -40,7 +40,7 @@ def assert_links_have_one_target(page: str) -> None:
     ids = re.findall(r' id="([^"]+)"', page)
     assert len(ids) == len(set(ids))
     assert set(re.findall(r'href="#([^"]+)"', page)) <= set(ids)
-    assert "cannot be summed up" not in page
+    assert "cannot be summarized" not in page
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -177,7 +177,7 @@ def test_open_record_is_verified_as_far_as_possible(tmp_path: Path) -> None:
     directory = small(tmp_path)
     result = verify(directory)
     assert (result.ok, result.verdict) == (True, "not closed")
-    assert result.notes == [f"{directory.name}: never closed, so that only its journal can be verified"]
+    assert result.notes == [f"{directory.name}: never closed, so only its journal can be verified"]
 
 
 @pytest.mark.parametrize("name", ["20300101T000000Z-practice-ffffff", "other"])

@@ -140,7 +140,7 @@ def test_a_corrected_login_leaves_the_app_alone_and_survives_adopting_again(clus
         ("mkdir store; touch store/notes", ALL, "is not empty, and is not a directory of backups"),
         ("touch file", "--backups file/store", "not a directory in which you can write"),
         ("mkdir -m 755 mine.secrets", "--copy-secrets", "other users have access"),
-        ("mkdir -m 700 mine.secrets; touch mine.secrets/backup.key", ALL, "one key of age"),
+        ("mkdir -m 700 mine.secrets; touch mine.secrets/backup.key", ALL, "one age key"),
     ],
 )
 def test_bad_options_ask_no_host(monkeypatch: pytest.MonkeyPatch, prepare: str, options: str, message: str) -> None:

@@ -123,7 +123,7 @@ def test_a_plan_that_does_not_fit_leads_to_a_new_plan():
     large = step("marathon", "app /shop", "would change", "create") | {"lacks_room": True}
     assert briefing(large, chapters="4")[-2:] == [
         "The slaves have no room for app /shop.",
-        "Make room or ask for less, then plan again: runbook plan SITE --chapters 4",
+        "Free resources or request fewer, then plan again: runbook plan SITE --chapters 4",
     ]
 
 
@@ -184,7 +184,7 @@ def test_no_verdict_of_success_follows_a_failure():
 
 
 def test_an_entry_that_cannot_be_shown_leaves_the_outcome():
-    assert "cannot be summed up" in briefing(gate() | {"cost": {"apps": 1}})[0]
+    assert "cannot be summarized" in briefing(gate() | {"cost": {"apps": 1}})[0]
 
 
 def test_a_huge_row_is_cut_unless_verbose():
