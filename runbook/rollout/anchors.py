@@ -64,11 +64,11 @@ def publish(site: Site, lock: SiteLock | None, directory: Path, history: History
 
     `lock` is the lock of the cluster, whose session is used if it is open. `note` is called with what went wrong.
     """
-    anchor, changed = Anchor.of(directory), _changed_hosts(history)
+    anchor, changed = Anchor.of(directory), _list_changed_hosts(history)
     try:
-        with _session(site, lock) as client:
+        with _provide_session(site, lock) as client:
             if client is not None:
-                _add(client, _path(site), anchor)
+                _add_anchor(client, _build_znode_path(site), anchor)
     except (KazooException, KazooTimeoutError, SecretError) as error:
         note(f"{directory.name}: could not write its hash to ZooKeeper: {type(error).__name__} {error}".rstrip())
     if changed and (problems := log(site, changed, anchor)):
@@ -84,7 +84,7 @@ def compare(site: Site, outputs: Path, everywhere: bool = False) -> list[str]:
     The anchors are those in ZooKeeper, if it answers. With `everywhere` they are also those in the system logs of all
     hosts, and there is a line for each place that does not answer. Nothing is written.
     """
-    return _problems(_anchors(site, everywhere), outputs)
+    return _list_problems(_read_anchors_by_place(site, everywhere), outputs)
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ class AnchorAudit:
     @classmethod
     def of(cls, site: Site, outputs: Path) -> AnchorAudit:
         """Read the anchors in ZooKeeper and in the system logs of all hosts, and compare. Nothing is written."""
-        places = _anchors(site, everywhere=True)
+        places = _read_anchors_by_place(site, everywhere=True)
         readable = {where: anchors for where, anchors in places.items() if not isinstance(anchors, str)}
         anchored = {anchor.record for anchors in readable.values() for anchor in anchors}
         kept = readable.get(_ZOOKEEPER, [])
@@ -113,7 +113,7 @@ class AnchorAudit:
         lacking = [name for name in applied if name not in anchored]
         missing = [f"{outputs / name}: not compared: it has no anchor" for name in lacking if name >= oldest]
         compared = [row.record for row in rows if row.record in anchored]
-        return cls([*_problems(places, outputs), *missing], compared, [name for name in lacking if name < oldest])
+        return cls([*_list_problems(places, outputs), *missing], compared, [name for name in lacking if name < oldest])
 
     @property
     def ok(self) -> bool:
@@ -131,13 +131,13 @@ class AnchorAudit:
         return [*self.problems, *([expired] if self.expired else []), result]
 
 
-def _anchors(site: Site, everywhere: bool) -> dict[str, list[Anchor] | str]:
-    """Return the anchors by the place that has them, or why that place could not be read."""
+def _read_anchors_by_place(site: Site, everywhere: bool) -> dict[str, list[Anchor] | str]:
+    """Return the anchors in ZooKeeper and, with `everywhere`, in each system log; or why a place is unreadable."""
     places: dict[str, list[Anchor] | str] = {}
     try:
-        with _session(site, None) as client:
+        with _provide_session(site, None) as client:
             if client is not None:
-                places[_ZOOKEEPER] = _read(client, _path(site))[0]
+                places[_ZOOKEEPER] = _read_anchors(client, _build_znode_path(site))[0]
             elif everywhere:
                 places[_ZOOKEEPER] = "no member accepts connections"
     except (KazooException, KazooTimeoutError, SecretError) as error:
@@ -147,7 +147,8 @@ def _anchors(site: Site, everywhere: bool) -> dict[str, list[Anchor] | str]:
     return places
 
 
-def _problems(places: Mapping[str, list[Anchor] | str], outputs: Path) -> list[str]:
+def _list_problems(places: Mapping[str, list[Anchor] | str], outputs: Path) -> list[str]:
+    """Return a line for each unreadable place, and for each record in `outputs` that differs from its anchor."""
     lines = []
     for where, anchors in places.items():
         if isinstance(anchors, str):
@@ -182,13 +183,13 @@ def _was_here(anchor: Anchor, outputs: Path) -> bool:
 # ZooKeeper
 
 
-def _path(site: Site) -> str:
+def _build_znode_path(site: Site) -> str:
     return ensemble_lock.znode(site, f"records/{site.name}")
 
 
 @contextmanager
-def _session(site: Site, lock: SiteLock | None) -> Iterator[KazooClient | None]:
-    """Return the session of the lock or a short one; None if the site has no ensemble that accepts connections."""
+def _provide_session(site: Site, lock: SiteLock | None) -> Iterator[KazooClient | None]:
+    """Yield the client of the held lock, or else a temporary client; None if no ensemble is available."""
     if lock is not None and lock.is_held():
         yield lock.ensemble.client
     elif site.zookeeper.lock_path is None or not ensemble_lock.accepts_connections(site):
@@ -203,7 +204,7 @@ def _session(site: Site, lock: SiteLock | None) -> Iterator[KazooClient | None]:
             client.close()
 
 
-def _read(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
+def _read_anchors(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
     """Return the anchors in a znode, oldest first, and its version; no anchors and -1 if it does not exist."""
     try:
         data, status = client.get_async(path).get(timeout=ensemble_lock.PATIENCE)
@@ -215,10 +216,10 @@ def _read(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
         return [], status.version
 
 
-def _add(client: KazooClient, path: str, anchor: Anchor) -> None:
+def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
     """Add an anchor to a znode, replacing any earlier anchor of the same record."""
     for _ in range(3):  # sites of the same name may share an ensemble
-        anchors, version = _read(client, path)
+        anchors, version = _read_anchors(client, path)
         kept = [other for other in anchors if other.record != anchor.record]
         data = json.dumps([asdict(entry) for entry in [*kept, anchor][-KEPT:]]).encode()
         try:
@@ -236,7 +237,7 @@ def _add(client: KazooClient, path: str, anchor: Anchor) -> None:
 # system logs
 
 
-def _changed_hosts(history: History) -> list[str]:
+def _list_changed_hosts(history: History) -> list[str]:
     steps = (step for section in history.sections for step in section.steps)
     unknown = {host for section in history.sections for host, _ in section.unknown}
     return sorted({step["host"] for step in steps if step["status"] == Status.CHANGED} | unknown)

@@ -37,15 +37,15 @@ class Finished:
         return self.history.results if self.history.operation else []
 
     def lines(self, width: int = WIDEST) -> list[str]:
-        """Return what the command prints in `width` columns (`runbook.records.briefing`)."""
+        """Return the final report of the command, fitted to `width` columns (`runbook.records.briefing`)."""
         return plain(briefing(ShownRecord(self.directory, self.history, width)), width)
 
     def data(self) -> dict[str, Any]:
-        """Return the same as JSON values. docs/how-to/scripting.md describes the keys."""
+        """Return the final report as JSON values. docs/how-to/scripting.md describes the keys."""
         history = self.history
         gate_keys = ("name", "chapter", "section", "question", "outage", "hosts", "table")
         failures = history.failures
-        failures += [failure for failure in self._failures() if failure not in failures]
+        failures += [failure for failure in self._list_failures() if failure not in failures]
         return {
             "record": str(self.directory),
             "site": history.opened["site"],
@@ -62,14 +62,14 @@ class Finished:
             "results": self.results,
             "differences": history.differences,
             "failures": [{"chapter": chapter.number, "reason": reason} for chapter, reason in failures],
-            "limits": self._limits(),
+            "limits": self._list_limits(),
             "notes": history.notes,
             "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
             "active_checks": list_active_checks(history.sections),
         }
 
-    def _failures(self) -> list[tuple[ChapterHistory, str]]:
-        """Return why the run failed. The progress of an operation has left out all messages, so each is here once."""
+    def _list_failures(self) -> list[tuple[ChapterHistory, str]]:
+        """Return each failure with its chapter. For an operation, add the messages that its progress omitted."""
         history = self.history
         if not self.history.operation:
             return history.failures
@@ -77,15 +77,15 @@ class Finished:
             (chapter, message)
             for chapter in history.last_runs
             if chapter.outcome.is_failure
-            for message in _messages(chapter, history.hosts)
+            for message in _list_error_messages(chapter, history.hosts)
         ]
 
-    def _limits(self) -> list[str]:
+    def _list_limits(self) -> list[str]:
         history = self.history
         return [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
 
 
-def _messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Iterator[str]:
+def _list_error_messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Iterator[str]:
     """Yield the error of each section, after those of its failed steps and checks that the error does not quote."""
     errors = set()
     for section in chapter.counted:

@@ -47,7 +47,7 @@ class Stop:
         self._kernel: NotebookKernel | None = None
 
     def reason(self) -> str | None:
-        """Return why nothing more may begin; None before the first signal."""
+        """Return "interrupted by SIGNAL" once a signal has arrived, otherwise None."""
         return str(Interrupted(self._number)) if self._number else None
 
     def reason_to_abort(self) -> str | None:
@@ -74,7 +74,7 @@ class Stop:
             self._kernel = None
 
     def handle(self, number: int, frame: FrameType | None) -> None:
-        """Take a signal. Raises Interrupted if it aborts the rollout."""
+        """Store a signal. The first only asks an applying kernel to stop; otherwise raise Interrupted to abort."""
         is_first = not self._number
         if self._is_held:
             write_to_terminal(CLOSING)

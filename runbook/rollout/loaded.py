@@ -1,4 +1,4 @@
-"""What a run loads besides its parameter files, notebooks and modules (`notebooks.sources`)."""
+"""Find and hash the inputs of a run that `notebooks.sources` omits: `own/`, certificates, software, SSH routes."""
 
 from __future__ import annotations
 
@@ -47,10 +47,10 @@ def route_hashes(site: Site) -> dict[str, str]:
 
     `destinations` covers where the connections lead, `logins` also users and keys, which differ between operators.
     """
-    routes = {host.name: list(_hops(host.route)) for host in site.hosts if host.route}
+    routes = {host.name: list(_list_hops(host.route)) for host in site.hosts if host.route}
     return {
         kind: sha256(json.dumps({name: list(map(part, hops)) for name, hops in routes.items()}, default=str).encode())
-        for kind, part in (("destinations", _destination), ("logins", _login))
+        for kind, part in (("destinations", _list_destination_fields), ("logins", _list_login_fields))
     }
 
 
@@ -64,16 +64,23 @@ def routes_changed(site: Site, history: History, *, logins: bool = False) -> boo
     return recorded is not None and recorded[kind] != route_hashes(site)[kind]
 
 
-def _hops(route: Route | None) -> Iterator[Route]:
+def _list_hops(route: Route | None) -> Iterator[Route]:
     while route is not None:
         yield route
         route = route.jump
 
 
-def _destination(route: Route) -> list[Any]:
+def _list_destination_fields(route: Route) -> list[Any]:
     return [route.hostname, route.port, route.host_key_alias, route.proxy is not None]
 
 
-def _login(route: Route) -> list[Any]:
+def _list_login_fields(route: Route) -> list[Any]:
     command = route.proxy and mask_message(route.proxy.command)
-    return [*_destination(route), route.user, route.identity_files, route.certificate_files, route.known_hosts, command]
+    return [
+        *_list_destination_fields(route),
+        route.user,
+        route.identity_files,
+        route.certificate_files,
+        route.known_hosts,
+        command,
+    ]

@@ -25,14 +25,14 @@ class NotebookSerializer:
         self._texts: dict[str, str] = {}  # the cells as they are in the file, by their JSON before masking
 
     def serialize(self, nb: NotebookNode) -> bytes:
-        """Return what the function `serialize` returns, unless a secret was registered since the last call."""
+        """Return the masked notebook, and cache its cells. A cached cell is not masked for secrets added later."""
         keys = [json.dumps(cell, cls=BytesEncoder) for cell in nb.cells]
-        self._texts = {key: self._texts.get(key) or _text_of(key) for key in keys}
+        self._texts = {key: self._texts.get(key) or _mask_and_format_cell(key) for key in keys}
         return notebook_files.join_cells(nb, (self._texts[key] for key in keys))
 
 
-def _text_of(plain: str) -> str:
-    """Return a cell, given as JSON, as it is in the file."""
+def _mask_and_format_cell(plain: str) -> str:
+    """Mask the secrets in a cell, given as JSON, and return its text for the notebook file."""
     cell = nbformat.from_dict(json.loads(plain))
     redact_outputs(cell)
     if cell.cell_type == "code" and (source := mask_cell(cell.source)) != cell.source:

@@ -43,7 +43,7 @@ class Notebook:
 
     @property
     def number(self) -> str:
-        """The number of the chapter in the document: `1` for `01_zookeeper.ipynb`; for an operation, its name."""
+        """The number of the chapter in the 2016 guide: `1` for `01_zookeeper.ipynb`; for an operation, its name."""
         prefix = self.path.name[:2]
         return str(int(prefix)) if is_chapter_number(prefix) else self.path.stem
 
@@ -55,14 +55,14 @@ class Notebook:
     @property
     def heading(self) -> str:
         """The first heading of its text; without one, its `name`."""
-        text = "\n".join(cell.source for cell in self._load().cells if cell.cell_type == "markdown")
+        text = "\n".join(cell.source for cell in self._load_node().cells if cell.cell_type == "markdown")
         match = re.search(r"^#+ +(.+)", text, re.MULTILINE)
         return match[1] if match else self.name
 
     @property
     def stays_open(self) -> bool:
         """Whether the notebook shows a page that waits for a person."""
-        return any("stays-open" in cell.metadata.get("tags", []) for cell in self._load().cells)
+        return any("stays-open" in cell.metadata.get("tags", []) for cell in self._load_node().cells)
 
     @property
     def sections(self) -> tuple[str, ...]:
@@ -73,25 +73,25 @@ class Notebook:
     def defaults(self) -> dict[str, Any]:
         """The parameters that have a literal value in the notebook."""
         values = {}
-        for name, value in engine.assignments(engine.parameter_statements(self._load())):
+        for name, value in engine.assignments(engine.parameter_statements(self._load_node())):
             with suppress(ValueError):  # computed when the notebook runs
                 values[name] = ast.literal_eval(value)
         return values
 
     @property
     def has_own_reason(self) -> bool:
-        """Whether its parameter `reason` is its author's own, and not for `--reason`: that came with `approve_all`."""
+        """Whether it has `reason` without `approve_all`. Such a parameter is its author's, not for `--reason`."""
         defaults = self.defaults
         return "reason" in defaults and "approve_all" not in defaults
 
     @property
     def code(self) -> str:
         """The text of its code cells."""
-        return "\n".join(cell.source for cell in self._load().cells if cell.cell_type == "code")
+        return "\n".join(cell.source for cell in self._load_node().cells if cell.cell_type == "code")
 
     @property
     def imports(self) -> list[tuple[str, str, str]]:
-        """The module, the name, and the name in the notebook, of what its cells import with `from`."""
+        """The module, name and alias of each `from … import` in its cells."""
         return outline.imports_of(self.path)
 
     @property
@@ -99,7 +99,7 @@ class Notebook:
         """Whether it imports a module of the user."""
         return self.path.is_file() and own.__name__.encode() in self.path.read_bytes()
 
-    def _load(self) -> NotebookNode:
+    def _load_node(self) -> NotebookNode:
         nb: NotebookNode = load_notebook_node(str(self.path))
         return nb
 
@@ -109,7 +109,7 @@ class Notebook:
         `optional` parameters are left out if the notebook does not have them, or `parameters` has. Raises
         ParameterError if the notebook lacks any of `parameters`.
         """
-        nb = self._load()
+        nb = self._load_node()
         nb.metadata.papermill["input_path"] = str(self.path)
         parameters = {engine.current_name(nb, name): value for name, value in parameters.items()}
         engine.refuse_unknown(nb, parameters)
@@ -196,7 +196,7 @@ def hashes(paths: Mapping[str, Path]) -> dict[str, str]:
 
 
 def hashes_in_effect(paths: Mapping[str, Path]) -> dict[str, str]:
-    """Like `hashes`, for comparing: a warning that is accepted in a parameter file does not change its hash."""
+    """Return a hash of each existing file, for comparing. Accepting a warning in a parameter file keeps its hash."""
     return {name: digest_in_effect(path) for name, path in paths.items() if path.is_file()}
 
 
@@ -229,16 +229,16 @@ def choose(notebooks: Sequence[Notebook], chapters: str | None) -> tuple[Noteboo
         if match is None or int(match[1]) > int(match[2] or match[1]):
             message = f"expected a name, a number or a range, got {shortened(ascii(part))}"
             known = f"for instance 1 or 0-3 or 0,2-4; the names are {', '.join(by_name)}"
-            problems.append(_problem(message, did_you_mean(name, by_name) or known))
+            problems.append(_build_chapters_problem(message, did_you_mean(name, by_name) or known))
             continue
         numbers = range(int(match[1]), int(match[2] or match[1]) + 1)
         if missing := [str(number) for number in numbers if number not in by_number]:
-            problems.append(_problem(f"there is no chapter {', '.join(missing)}", available))
+            problems.append(_build_chapters_problem(f"there is no chapter {', '.join(missing)}", available))
         chosen.update(numbers)
     if problems:
         raise ParameterError(problems)
     return tuple(by_number[number] for number in sorted(chosen))
 
 
-def _problem(message: str, hint: str) -> Problem:
+def _build_chapters_problem(message: str, hint: str) -> Problem:
     return Problem(COMMAND_LINE, 0, "chapters", message, hint)

@@ -36,10 +36,10 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
 
     def methods(node: ast.expr) -> Methods:
         name, dot, rest = ast.unparse(node).partition(".")
-        return known.get(name) or (_methods_of(f"{imported[name]}{dot}{rest}") if name in imported else {})
+        return known.get(name) or (_import_sections(f"{imported[name]}{dot}{rest}") if name in imported else {})
 
     numbers: list[str | None] = []
-    for node in _nodes(notebook):
+    for node in _walk_code_cells(notebook):
         match node:
             case ast.Import(names=names):
                 for alias in names:
@@ -49,7 +49,7 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
                 imported |= {alias.asname or alias.name: f"{module}.{alias.name}" for alias in names}
             case ast.ClassDef(name=name, bases=bases):
                 inherited = {key: number for base in reversed(bases) for key, number in methods(base).items()}
-                known[name] = _override(inherited, _declared(node))
+                known[name] = _merge_sections(inherited, _find_declared_sections(node))
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Attribute(value=kind, attr="open"))):
                 known[name] = methods(kind)
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Name(id=called))) if (
@@ -65,13 +65,13 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
 
 
 def imports_of(notebook: Path) -> list[tuple[str, str, str]]:
-    """Return the module, the name, and the name in the notebook, of what its cells import with `from`."""
-    statements = (node for node in _nodes(notebook) if isinstance(node, ast.ImportFrom))
+    """Return the module, name and alias of each `from … import` in the cells of a notebook."""
+    statements = (node for node in _walk_code_cells(notebook) if isinstance(node, ast.ImportFrom))
     return [(node.module or "", alias.name, alias.asname or alias.name) for node in statements for alias in node.names]
 
 
-def _nodes(notebook: Path) -> Iterator[ast.AST]:
-    """Yield the syntax of the code cells in the order of evaluation, without the bodies of functions and classes."""
+def _walk_code_cells(notebook: Path) -> Iterator[ast.AST]:
+    """Yield the AST nodes of the code cells in order of evaluation, without the bodies of functions and classes."""
     from IPython.core.inputtransformer2 import TransformerManager  # a rollout without a range need not load IPython
 
     def walk(node: ast.AST) -> Iterator[ast.AST]:
@@ -89,8 +89,8 @@ def _nodes(notebook: Path) -> Iterator[ast.AST]:
                 yield from walk(ast.parse(TransformerManager().transform_cell(source)))
 
 
-def _declared(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call], str | None]]:
-    """Return the sections of a class that the notebook defines itself."""
+def _find_declared_sections(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call], str | None]]:
+    """Return a numbering function for each `@section` method of a class that the notebook defines."""
 
     def constant(number: str) -> Callable[[ast.Call], str]:
         return lambda _: number
@@ -104,14 +104,14 @@ def _declared(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call], str | None]]
     return sections
 
 
-def _override(inherited: Methods, declared: Methods) -> Methods:
+def _merge_sections(inherited: Methods, declared: Methods) -> Methods:
     """Return the sections of a subclass. An override replaces the inherited section under each of its names."""
     replaced = {inherited[name]: number for name, number in declared.items() if name in inherited}
     return {name: replaced.get(number, number) for name, number in inherited.items()} | dict(declared)
 
 
-def _methods_of(name: str) -> Methods:
-    """Return the sections of the class with this dotted name, imported from where a kernel would find it."""
+def _import_sections(name: str) -> Methods:
+    """Import the class with this dotted name as a kernel would. Return its sections; {} if the import fails."""
     path = list(sys.path)
     sys.path += filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     if may_import_from_here():
@@ -123,12 +123,12 @@ def _methods_of(name: str) -> Methods:
     finally:
         sys.path[:] = path
     members = inspect.getmembers(kind, lambda member: inspect.isfunction(member) and hasattr(member, ATTRIBUTE))
-    numberings = {method: _numbering(method) for _, method in members}  # both names of a section share one
+    numberings = {method: _build_numbering(method) for _, method in members}  # both names of a section share one
     return {key: numberings[method] for key, method in members}
 
 
-def _numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | None]:
-    """Return a function that gives the number of a call. An argument that is no literal counts as its own text."""
+def _build_numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | None]:
+    """Return a function that maps a call of `method` to its section number. A non-literal argument counts as text."""
 
     def value(node: ast.expr) -> object:
         try:
@@ -137,6 +137,7 @@ def _numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | None]:
             return ast.unparse(node)
 
     def number_of(call: ast.Call) -> str | None:
+        """Return the section number of a call; None if it cannot be computed before the notebook runs."""
         number = getattr(method, ATTRIBUTE)
         if isinstance(number, str):
             return number

@@ -1,4 +1,4 @@
-"""The user's own chapters and operations (`runbook.own`), as a command sees them before it runs a notebook.
+"""Import and validate the user's own chapters and operations (`runbook.own`) before any notebook runs.
 
 A rollout without one of their notebooks imports none of them: a mistake there must not hinder an operation in need.
 """
@@ -32,7 +32,7 @@ def chapter_of(notebook: Notebook) -> type[Any] | None:
     directory = own.beside(notebook.path.parent)
     for module, name, bound in notebook.imports:
         if module.startswith(f"{own.__name__}.") and f"{bound}.open(" in notebook.code:
-            kind: type[Any] | None = getattr(_imported(module, directory), name, None)
+            kind: type[Any] | None = getattr(_import_own_module(module, directory), name, None)
             if kind is None or not all(hasattr(kind, attribute) for attribute in _CHAPTER):
                 message = f"{module} has no chapter {name}"
                 raise ParameterError.of(notebook.path, "", message, "import a subclass of Chapter")
@@ -44,16 +44,18 @@ def chapter_of(notebook: Notebook) -> type[Any] | None:
 
 
 def validate(site: Site, notebooks: Iterable[Notebook], parameters: Mapping[str, Any]) -> None:
-    """Raise ParameterError for all that would keep the own chapters among `notebooks` from opening.
+    """Raise ParameterError if the parameters or arguments would keep a user's chapter in `notebooks` from opening.
 
     `parameters` are those that the command gives to an operation. No host is contacted.
     """
     chosen = {notebook: kind for notebook in notebooks if (kind := chapter_of(notebook))}
     if not chosen:
         return
-    problems = [problem for kind in chosen.values() for problem in _problems(site, kind)]
+    problems = [problem for kind in chosen.values() for problem in _find_section_problems(site, kind)]
     problems += [problem for kind in chosen.values() for problem in site.lacking(kind.number, kind.needs)]
-    if problems := problems + _undeclared(site, own.beside(next(iter(chosen)).path.parent), chosen.values()):
+    if problems := problems + _find_undeclared_sections(
+        site, own.beside(next(iter(chosen)).path.parent), chosen.values()
+    ):
         raise ParameterError(set(problems))
     for notebook, kind in chosen.items():
         if fields := kind.Arguments.model_fields:
@@ -67,13 +69,14 @@ def validate_sections(site: Site, notebooks: Path) -> None:
         return
     directory = own.beside(notebooks)
     own.use(directory)
-    kinds = [kind for path in _modules(directory) for kind in _classes(path, directory)]
-    problems = [problem for kind in kinds for problem in _problems(site, kind, only_given=True)]
-    if problems := problems + _undeclared(site, directory, kinds):
+    kinds = [kind for path in _list_modules(directory) for kind in _import_classes(path, directory)]
+    problems = [problem for kind in kinds for problem in _find_section_problems(site, kind, only_given=True)]
+    if problems := problems + _find_undeclared_sections(site, directory, kinds):
         raise ParameterError(set(problems))
 
 
-def _problems(site: Site, kind: type, *, only_given: bool = False) -> Iterator[Problem]:
+def _find_section_problems(site: Site, kind: type, *, only_given: bool = False) -> Iterator[Problem]:
+    """Yield the problems in the `own` sections that a class declares. `only_given` skips those the site omits."""
     for section in sections_of(kind):
         if section.name in site.own or not only_given:
             try:
@@ -82,24 +85,24 @@ def _problems(site: Site, kind: type, *, only_given: bool = False) -> Iterator[P
                 yield from error.problems
 
 
-def _undeclared(site: Site, directory: Path, kinds: Iterable[type]) -> list[Problem]:
-    """Return a problem for each section that neither these classes nor the text of another module declares."""
+def _find_undeclared_sections(site: Site, directory: Path, kinds: Iterable[type]) -> list[Problem]:
+    """Return a problem for each `own` section of the site that neither `kinds` nor a module's source declares."""
     declared = {section.name for kind in kinds for section in sections_of(kind)}
-    for path in _modules(directory):
+    for path in _list_modules(directory):
         declared.update(re.findall(r"""OwnSection\(\s*["']([^"']+)""", path.read_text("utf-8", errors="replace")))
     return site.undeclared_sections(declared)
 
 
-def _modules(directory: Path) -> list[Path]:
+def _list_modules(directory: Path) -> list[Path]:
     return sorted(path for path in directory.glob("*.py") if path.stem.isidentifier())
 
 
-def _classes(path: Path, directory: Path) -> list[type]:
-    module = _imported(f"{own.__name__}.{path.stem}", directory)
+def _import_classes(path: Path, directory: Path) -> list[type]:
+    module = _import_own_module(f"{own.__name__}.{path.stem}", directory)
     return [value for value in vars(module).values() if isinstance(value, type)]
 
 
-def _imported(module: str, directory: Path) -> ModuleType:
+def _import_own_module(module: str, directory: Path) -> ModuleType:
     """Import a module of the user. Raises ParameterError with the file and line of any error in it."""
     if list(own.__path__) != [str(directory)]:
         own.use(directory)

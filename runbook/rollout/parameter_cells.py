@@ -15,7 +15,7 @@ HARMLESS = {"mode": "plan", "yes": False, "approve_all": False, "active_checks":
 
 
 def end_approvals(notebook: Any, record: str) -> None:
-    """Give the notebook of an ended record harmless defaults, and bind its other values to that record."""
+    """Edit the notebook of a closed record in place: set harmless defaults, and bind its injected values to it."""
     from nbformat.v4 import new_code_cell  # a rollout's kernel does not need nbformat
 
     tags = [cell.metadata.get("tags", ()) for cell in notebook.cells]

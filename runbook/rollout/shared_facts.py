@@ -28,9 +28,10 @@ class SharedFacts(AnswerStore):
         self._supervisor = supervisor
 
     def get(self, host: Hashable, facts: Iterable[AnyFact]) -> dict[AnyFact, tuple[FactAnswer[Any], float]]:
+        """Return the cached answers and their times. Fetch missing ones from the rollout, and cache them here."""
         facts = list(facts)
         decoded = super().get(host, facts)
-        lacking = _by_key(fact for fact in facts if fact not in decoded)
+        lacking = _index_by_key(fact for fact in facts if fact not in decoded)
         if not lacking:
             return decoded
         for key, (text, read_at) in self._supervisor.get_facts(str(host), list(lacking)).items():
@@ -40,7 +41,9 @@ class SharedFacts(AnswerStore):
 
     def put(self, host: Hashable, answers: Mapping[AnyFact, FactAnswer[Any]], read_at: float) -> None:
         super().put(host, answers, read_at)
-        texts = {key: base64.b64encode(pickle.dumps(answers[fact])).decode() for key, fact in _by_key(answers).items()}
+        texts = {
+            key: base64.b64encode(pickle.dumps(answers[fact])).decode() for key, fact in _index_by_key(answers).items()
+        }
         self._supervisor.put_facts(str(host), texts, read_at)
 
     def empty(self) -> None:
@@ -48,8 +51,8 @@ class SharedFacts(AnswerStore):
         self._supervisor.empty_facts()
 
 
-def _by_key(facts: Iterable[AnyFact]) -> dict[str, AnyFact]:
-    """Return the facts of this package by their keys. A class of a notebook may mean something else in the next one."""
+def _index_by_key(facts: Iterable[AnyFact]) -> dict[str, AnyFact]:
+    """Return the facts by their cache keys. Omit classes defined in notebooks, which may differ in the next one."""
     keyed = {}
     for fact in facts:
         kind = type(fact)

@@ -58,13 +58,13 @@ def independent(
 
 def is_shipped(notebook: Notebook, nb: NotebookNode) -> bool:
     """Return whether a notebook has the code of the package's chapter. Its text and its parameters may differ."""
-    path, code = SHIPPED / notebook.path.name, _code(nb.cells)
+    path, code = SHIPPED / notebook.path.name, _list_code_sources(nb.cells)
     if SHIPPED.is_symlink() and not _ONLY_SECTIONS.fullmatch("\n".join(code)):  # it would be compared with itself
         return False
-    return path.is_file() and _code(json.loads(path.read_bytes())["cells"]) == code
+    return path.is_file() and _list_code_sources(json.loads(path.read_bytes())["cells"]) == code
 
 
-def _code(cells: Iterable[Mapping[str, Any]]) -> list[str]:
+def _list_code_sources(cells: Iterable[Mapping[str, Any]]) -> list[str]:
     return [
         "".join(cell["source"])
         for cell in cells
@@ -100,7 +100,7 @@ class Lanes:
 
     def start(self, number: str, run: Callable[[], object]) -> None:
         """Call `run` in a thread. Return when the chapter with this number is `opened`, or has ended without that."""
-        threading.Thread(target=self._run, args=(number, run), name=f"chapter {number}").start()
+        threading.Thread(target=self._run_chapter_in_thread, args=(number, run), name=f"chapter {number}").start()
         with self._changed:
             self._changed.wait_for(lambda: number in self._begun)
 
@@ -117,7 +117,8 @@ class Lanes:
             if self._error is not None:
                 raise self._error
 
-    def _run(self, number: str, run: Callable[[], object]) -> None:
+    def _run_chapter_in_thread(self, number: str, run: Callable[[], object]) -> None:
+        """Run one chapter, unless another has raised. Store the first exception for `wait`, and wake the waiters."""
         with self._changed:  # the thread enters itself, because a signal may interrupt `start` at any point
             if self._error is not None:
                 self.opened(number)

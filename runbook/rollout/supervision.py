@@ -1,4 +1,4 @@
-"""What the kernel of a chapter asks of the rollout that started it, which has lock, options, terminal and facts.
+"""Let a chapter's kernel query its rollout, which owns the lock, the options, the terminal and the cached facts.
 
 Each question is a line of JSON on a connection of its own to a Unix socket in a private directory; so is its answer.
 """
@@ -72,7 +72,7 @@ class Terms:
             site_file=os.path.realpath(site.file),
             destinations=loaded.route_hashes(site)["destinations"],
             own=directories,
-            listed=_listed(site, directories),
+            listed=_list_input_paths(site, directories),
         )
 
     def refuse_edits(self, site: Site | None = None) -> None:
@@ -86,13 +86,13 @@ class Terms:
                 raise RecordError(f"{name}: changed while the rollout was running", hint)
         if site is None or os.path.realpath(site.file) != self.site_file:
             return
-        if added := _listed(site, self.own) - self.listed:
+        if added := _list_input_paths(site, self.own) - self.listed:
             raise RecordError(f"{min(added)}: added while the rollout was running", hint)
         if loaded.route_hashes(site)["destinations"] != self.destinations:
             raise RecordError(f"{site.file}: ssh.config leads elsewhere than when the rollout began", hint)
 
 
-def _listed(site: Site, own: Iterable[str]) -> frozenset[str]:
+def _list_input_paths(site: Site, own: Iterable[str]) -> frozenset[str]:
     files = (path for directory in own for path in loaded.own_files(Path(directory)))
     return frozenset(os.path.realpath(path) for path in (*site.app_paths, *files))
 
@@ -110,42 +110,43 @@ class Supervisor:
 
     def terms(self, chapter: str) -> Terms:
         """Return the terms for the chapter with this number."""
-        return self._call(Terms, "terms", chapter)
+        return self._send_request(Terms, "terms", chapter)
 
     def choices(self, chapter: str) -> Choices:
         """Return the choices that are fixed for that chapter. Unlike the terms, they are needed before it begins."""
-        return self._call(Choices, "choices", chapter)
+        return self._send_request(Choices, "choices", chapter)
 
     def check_lock(self) -> None:
         """Raise LockHeld or LockUnavailable if the rollout lost the lock of the cluster and cannot take it again."""
-        self._call(object, "lock")
+        self._send_request(object, "lock")
 
     def is_stopping(self) -> bool:
         """Return whether a signal has asked the rollout to begin nothing more."""
-        return self._call(bool, "stopping")
+        return self._send_request(bool, "stopping")
 
     def trace(self, line: str) -> None:
         """Add a line to the rollout's trace. Raises nothing: the next change notices a rollout that has ended."""
         with contextlib.suppress(LockUnavailable):
-            self._call(object, "trace", line)
+            self._send_request(object, "trace", line)
 
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
         """Return the answer of the person at the terminal."""
-        return self._call(GateAnswer, "gate", request.name, request.text, require_reason)
+        return self._send_request(GateAnswer, "gate", request.name, request.text, require_reason)
 
     def get_facts(self, host: str, keys: list[str]) -> dict[str, tuple[str, float]]:
-        """Call `get` of the rollout's `FactStore`."""
-        return self._call(dict[str, tuple[str, float]], "get facts", host, keys)
+        """Return the facts of a host that the rollout has cached under these keys, with their read times."""
+        return self._send_request(dict[str, tuple[str, float]], "get facts", host, keys)
 
     def put_facts(self, host: str, answers: dict[str, str], read_at: float) -> None:
-        """Call its `put`."""
-        self._call(object, "put facts", host, answers, read_at)
+        """Add facts of a host to the rollout's cache."""
+        self._send_request(object, "put facts", host, answers, read_at)
 
     def empty_facts(self) -> None:
-        """Call its `empty`."""
-        self._call(object, "empty facts")
+        """Clear the rollout's cache of facts."""
+        self._send_request(object, "empty facts")
 
-    def _call(self, kind: type[Answer], *question: object) -> Answer:
+    def _send_request(self, kind: type[Answer], *question: object) -> Answer:
+        """Send a request to the rollout, and return its answer as `kind`. Raises the error that the reply carries."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.connect(self.address)
@@ -196,6 +197,7 @@ def supervising(
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
+            """Read one request, and reply with its result or its RunbookError."""
             if not (line := self.rfile.readline()):  # the connection that ends `serve`, or a kernel that was killed
                 return
             name, *arguments = msgspec.json.decode(line)

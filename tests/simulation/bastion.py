@@ -79,7 +79,7 @@ def install(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Tunnel, "open", _forward)
     patch.setattr(Endpoint, "request", routed)
     patch.setattr(Recording, "open", locked)
-    patch.setattr(ensemble_lock.EnsembleLock, "_take", _open_session)
+    patch.setattr(ensemble_lock.EnsembleLock, "_connect_and_lock", _open_session)
 
 
 # former defects
@@ -98,4 +98,4 @@ def falls_back(patch: pytest.MonkeyPatch) -> None:
 
 
 def out_of_reach_is_down(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(ensemble_lock, "_may_serve", lambda site, errors, answers: [])
+    patch.setattr(ensemble_lock, "_find_possible_servers", lambda site, errors, answers: [])

@@ -32,7 +32,7 @@ class Approving:
         return {name: value for name, value in (("approve", list(self.gates)), ("reason", self.reason)) if value}
 
     def consent(self, chapter: str) -> Consent:
-        """Return what is approved in the chapter with this number."""
+        """Return the approvals that apply to the chapter with this number."""
         if self.plan is None:
             return Consent(frozenset(self.gates), reason=self.reason)
         consequences, diffs = self.plan.consequences(chapter), self.plan.diffs(chapter)
@@ -48,14 +48,14 @@ class Approving:
             return
         own = re.findall(r"""(?:gate=|ask\(|GateRequest\()\s*["']([^"']+)""", code)
         if problems := [
-            Problem(COMMAND_LINE, 0, "--approve", f"there is no gate {gate!r}", _hint(gate))
+            Problem(COMMAND_LINE, 0, "--approve", f"there is no gate {gate!r}", _suggest_gate(gate))
             for gate in self.gates
             if gate not in (*GATES, *own, *own_gates)
         ]:
             raise ParameterError(problems)
 
 
-def _hint(gate: str) -> str:
+def _suggest_gate(gate: str) -> str:
     similar = difflib.get_close_matches(gate, GATES, 1)
     return f"did you mean {similar[0]}?" if similar else f"use one of {', '.join(GATES)}"
 

@@ -1,4 +1,4 @@
-"""`--plan last`: the newest plan approves an apply only if it is plainly the one that the operator has read."""
+"""Resolve `--plan last`. The newest plan approves an apply only if the operator cannot mean another one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RECENT = timedelta(days=1)
 
 
 def terminal_name() -> str:
-    """Return the terminal of this command, which tells apart people and cron jobs under one account; or nothing."""
+    """Return this command's terminal device, or "". It tells people and cron jobs of one account apart."""
     for descriptor in filter(os.isatty, (0, 2)):
         return f"{os.fstat(descriptor).st_rdev:x}"
     return ""
@@ -30,7 +30,7 @@ def terminal_name() -> str:
 def find(outputs: Path) -> Path:
     """Return the newest plan in `outputs`. Raises ParameterError if there is none, or if it was applied to its end."""
     for directory in reversed(record.all_of(outputs)):
-        opening = _opening(directory, dict)
+        opening = _read_first_entry(directory, dict)
         if opening.get("mode") != "plan" and (opening or _is_readable(directory)):
             continue
         for applied in applies_of(directory.name, outputs):
@@ -45,7 +45,7 @@ def applies_of(plan: str, outputs: Path) -> list[Path]:
     """Return the records in `outputs` that began as an apply of the plan with this name, oldest first."""
     planned_at = plan.partition("-")[0]
     later = (path for path in record.all_of(outputs) if path.name >= planned_at)
-    return [path for path in later if (_opening(path, dict).get("plan") or {}).get("record") == plan]
+    return [path for path in later if (_read_first_entry(path, dict).get("plan") or {}).get("record") == plan]
 
 
 def _is_readable(directory: Path) -> bool:
@@ -57,32 +57,37 @@ def _is_readable(directory: Path) -> bool:
 
 
 def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[Entry], Entry] = dict) -> str:
-    """Return a line that names the last plan, the verified record in `directory`.
+    """Check that the last plan, the verified record in `directory`, is unambiguous. Return a line that names it.
 
     `as_rollout` gives the first entry of another kind of journal the fields of a rollout's.
     Raises ParameterError if another operator made it, or if an earlier plan may be meant: the last is not from this
     terminal, or, unless the command names its site, there is one for another site.
     """
-    read = partial(_opening, as_rollout=as_rollout)
+    read = partial(_read_first_entry, as_rollout=as_rollout)
     last, name, here = read(directory), record.name_of(directory), terminal_name()
     if last["operator"] != operator():
-        raise _refusal(f"the last plan was made by {last['operator']}, and you are {operator()}", name)
+        raise _build_refusal(f"the last plan was made by {last['operator']}, and you are {operator()}", name)
     oldest = f"{datetime.fromisoformat(last['time']) - RECENT:%Y%m%dT%H%M%SZ}"
     recent = (path for path in record.all_of(directory.parent) if path.name >= oldest and path != directory)
-    for other in _unapplied(filter(None, map(read, recent))):
+    for other in _find_unapplied_plans(filter(None, map(read, recent))):
         if not site_named and other["site"] != last["site"]:
-            message = f"the last plan is for {_sites(last)}, but your plan for {_sites(other)} was not applied either"
-            raise _refusal(message, name, other["record"])
+            message = (
+                f"the last plan is for {_format_sites(last)}, "
+                f"but your plan for {_format_sites(other)} was not applied either"
+            )
+            raise _build_refusal(message, name, other["record"])
         if here and other.get("terminal") == here != last.get("terminal"):
-            raise _refusal("the last plan was made elsewhere, after the one on this terminal", name, other["record"])
+            raise _build_refusal(
+                "the last plan was made elsewhere, after the one on this terminal", name, other["record"]
+            )
     if here and last.get("terminal") == "":  # the records of older releases have no such field
-        raise _refusal("the last plan was made without a terminal, as by cron", name)
+        raise _build_refusal("the last plan was made without a terminal, as by cron", name)
     file = f" ({last['site_file']})" if "site_file" in last else ""
-    return f"--plan last is {name}: {_sites(last)}{file}, planned at {last['time']}"
+    return f"--plan last is {name}: {_format_sites(last)}{file}, planned at {last['time']}"
 
 
-def _unapplied(openings: Iterable[Entry]) -> Iterator[Entry]:
-    """Yield the operator's plans that no apply of the same command on their site followed, newest first."""
+def _find_unapplied_plans(openings: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the first entries of this operator's plans that have no later apply of the same site and operation."""
     applied = []
     for opening in sorted(openings, key=lambda entry: entry["time"], reverse=True):
         subject = opening["site"], opening["options"].get("operation")  # a nightly backup is an apply too
@@ -92,8 +97,8 @@ def _unapplied(openings: Iterable[Entry]) -> Iterator[Entry]:
             yield opening
 
 
-def _opening(directory: Path, as_rollout: Callable[[Entry], Entry]) -> Entry:
-    """Return the first entry of a command's record; empty if there is none. Such a record can approve nothing."""
+def _read_first_entry(directory: Path, as_rollout: Callable[[Entry], Entry]) -> Entry:
+    """Return the first journal entry of a record; {} if it is unreadable or incomplete, so it approves nothing."""
     try:
         with open_regular(directory / journal.NAME) as file:
             entries = journal.entries(file.readline())
@@ -103,10 +108,10 @@ def _opening(directory: Path, as_rollout: Callable[[Entry], Entry]) -> Entry:
     return opening if {"record", "site", "mode", "operator", "time", "options"} <= opening.keys() else {}
 
 
-def _sites(opening: Entry) -> str:
+def _format_sites(opening: Entry) -> str:
     return first(opening["site"].split(), 10)
 
 
-def _refusal(message: str, *names: str) -> ParameterError:
+def _build_refusal(message: str, *names: str) -> ParameterError:
     hint = f"name the plan that you reviewed: {' or '.join(f'--plan {name}' for name in names)}"
     return ParameterError.of(COMMAND_LINE, "--plan", message, hint)

@@ -1,4 +1,4 @@
-"""The limit of a reviewed plan, from its record and from the records of its applies."""
+"""Build the `PlanLimit`, which confines an apply to the changes that its reviewed plan listed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 
 
 def limit_of(plan: str, steps: Iterable[Entry], applied: Iterable[Entry]) -> PlanLimit:
-    """Return the limit of the plan with this name and these `step` events, after the entries of its applies."""
+    """Build a plan's limit from its `step` events, and add the changes in the journal entries of its applies."""
     limit = PlanLimit(plan)
     for step in steps:
         host = limit.on(step["host"])

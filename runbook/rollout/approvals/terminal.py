@@ -1,4 +1,4 @@
-"""Gates on a terminal: the consequences, then yes or no, and a reason where the site requires one."""
+"""Ask for a gate's approval on a terminal: show the consequences, then read yes or no, and any required reason."""
 
 from __future__ import annotations
 
@@ -50,24 +50,24 @@ class Terminal:
         with self.paused():
             termios.tcflush(self.keyboard, termios.TCIFLUSH)  # what was typed before the question is no answer to it
             self.console.print(Text(f"\ngate {gate}", style="bold yellow"))
-            for row in fitted([Line(_printable(consequences))], self.console.width):
+            for row in fitted([Line(_replace_control_characters(consequences))], self.console.width):
                 self.console.print(row, soft_wrap=True)
-            line = self._line("Approve? Type yes or no: ")
+            line = self._read_line("Approve? Type yes or no: ")
             while line is not None and line.lower() not in ANSWERS:
-                line = self._line("Type yes or no: ")
+                line = self._read_line("Type yes or no: ")
             if line is None or not ANSWERS[line.lower()]:
                 return GateAnswer(False, "" if line is None else HOW)
             reason: str | None = ""
             while require_reason and reason == "":
-                reason = self._line("Reason (the site requires one): ")
+                reason = self._read_line("Reason (the site requires one): ")
             return GateAnswer(reason is not None, HOW, reason or "")
 
     def close(self) -> None:
         """Refuse the open question and all later ones."""
         self._closed.set()
 
-    def _line(self, prompt: str) -> str | None:
-        """Return the line that is typed next; None at the end of the input."""
+    def _read_line(self, prompt: str) -> str | None:
+        """Print `prompt`, and return the next typed line; None at the end of the input, or after `close`."""
         self.console.print(Text(prompt, style="bold"), end="")
         while not self._closed.is_set():
             self.waiting()
@@ -83,6 +83,6 @@ class Terminal:
         return None
 
 
-def _printable(text: str) -> str:
+def _replace_control_characters(text: str) -> str:
     """Replace control characters: a name read from the cluster must not rewrite the question on the screen."""
     return "".join(character if character.isprintable() or character == "\n" else "\ufffd" for character in text)

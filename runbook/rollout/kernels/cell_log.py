@@ -86,7 +86,7 @@ class CellLog:
             self._cells = [cell for cell in self._cells if keeps(cell) or (cell.began and not cell.ended)]
 
     def receive(self, kind: str, request: str, content: dict[str, Any]) -> None:
-        """Apply a message of the kernel to the cell that `request` has run, or to the display that it updates."""
+        """Add a kernel message to the outputs of the cell that `request` ran, or clear or update those outputs."""
         with self._turn:
             if kind == "update_display_data":
                 self._update_display(content)
@@ -129,7 +129,7 @@ class CellLog:
 
 @cache
 def start() -> CellLog | None:
-    """Return the log of this kernel, which the first call begins; None if the process is no Jupyter kernel."""
+    """Return this kernel's cell log, creating it on the first call; None outside a Jupyter kernel."""
     shell = get_ipython()
     if getattr(shell, "kernel", None) is None:
         return None

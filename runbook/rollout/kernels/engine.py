@@ -72,7 +72,7 @@ class RunbookEngine:
         )
         state.notebook_start()
         try:
-            with closing(kernel) if kernel else _own_kernel(kernel_name, output_path) as started:
+            with closing(kernel) if kernel else _start_own_kernel(kernel_name, output_path) as started:
                 NotebookClient(
                     state,
                     started,
@@ -102,8 +102,8 @@ class RunbookEngine:
 
 
 @contextmanager
-def _own_kernel(name: str, output_path: str | None) -> Iterator[NotebookKernel]:
-    """Start a kernel for papermill's command. After Ctrl-C, show how the kernel has ended its chapter."""
+def _start_own_kernel(name: str, output_path: str | None) -> Iterator[NotebookKernel]:
+    """Yield a new kernel for papermill's command, and close it. After Ctrl-C, print the kernel's stderr."""
     with closing(NotebookKernel(name, os.environ, output_path, None)) as kernel:
         try:
             yield kernel

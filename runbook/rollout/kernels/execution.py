@@ -145,7 +145,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
 
     def execute(self, **options: Any) -> NotebookNode:
         """Run the notebook, and shut its kernel down."""
-        with _interruptible():
+        with _cancel_tasks_on_interrupt():
             return cast(NotebookNode, super().execute(**options))
 
     def papermill_execute_cells(self) -> None:
@@ -179,7 +179,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                     reason = f"cell timeout: no sign of life for {self._patience} s"
                     self.nb_man.stopped(cell, reason)
                     raise CellTimeoutError(reason) from None
-                self.nb_man.stopped(cell, self._end_of_kernel())
+                self.nb_man.stopped(cell, self._describe_kernel_exit())
                 raise
             except BaseException as error:
                 self.nb_man.stopped(cell, str(error) or type(error).__name__)
@@ -189,10 +189,11 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 self.nb_man.cell_complete(cell, index)
 
     def _execute_unless_halted(self, cell: NotebookNode, index: int) -> None:
+        """Execute one cell. Raises Halted if the rollout stops before the cell begins, or aborts while it runs."""
         if reason := self._halted() or self._stopping():
             raise Halted(reason)
         try:
-            with _interruptible():
+            with _cancel_tasks_on_interrupt():
                 self.execute_cell(cell, index)
         except DeadKernelError:
             if reason := self._halted():
@@ -221,7 +222,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         return cast(NotebookNode | None, super().process_message(msg, cell, cell_index))
 
     def _report_cut(self, cell: NotebookNode) -> None:
-        """Note in the cell, and in the journal of a rollout, how much of its output was cut."""
+        """Report any cut output in the cell and in the rollout's journal, and reset the counters."""
         cut, messages = self._cut, self._messages
         self._kept = self._cut = self._messages = 0
         if not messages:
@@ -233,7 +234,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
             with record.journal_of(Path(directory)) as journal:
                 journal.append({"event": "output_cut", "messages": messages, "characters": cut})
 
-    def _end_of_kernel(self) -> str:
+    def _describe_kernel_exit(self) -> str:
         status = self.km.provisioner.process.returncode
         end = f"ended with exit status {status}"
         if status < 0:
@@ -242,7 +243,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
 
 
 @contextmanager
-def _interruptible() -> Iterator[None]:
+def _cancel_tasks_on_interrupt() -> Iterator[None]:
     """Cancel nbclient's tasks if a signal stops their event loop.
 
     They would continue when the loop next runs, to shut the kernel down, and their errors would replace the signal as

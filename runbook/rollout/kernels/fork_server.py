@@ -118,7 +118,7 @@ class ForkServer:
                 socket.send_fds(self._socket, [LAST if self.one_kernel else b"k"], [theirs.fileno(), stdout, stderr])
             request = {"arguments": arguments, "environment": dict(environment), "cwd": cwd}
             ours.sendall(json.dumps(request).encode() + b"\n")
-            return Kernel(ours, _number(ours, b"ready"))
+            return Kernel(ours, _read_event_number(ours, b"ready"))
         except BaseException:
             ours.close()
             raise
@@ -173,7 +173,7 @@ class Kernel:
         """Wait for the end of the kernel, and return its exit status."""
         if self.returncode is None:
             try:
-                self.returncode = _number(self._connection, b"ended")
+                self.returncode = _read_event_number(self._connection, b"ended")
             except OSError:  # the server was killed; ipykernel exits with status 1 when its parent dies
                 self.returncode = 1
             self._connection.close()
@@ -194,8 +194,8 @@ class Kernel:
         self.send_signal(signal.SIGTERM)
 
 
-def _number(connection: socket.socket, event: bytes) -> int:
-    """Read the line of an event, and nothing after it. Raises OSError if it does not come."""
+def _read_event_number(connection: socket.socket, event: bytes) -> int:
+    """Read one line, `EVENT NUMBER`, from the socket, and return the number. Raises OSError for any other line."""
     with connection.makefile("rb", buffering=0) as file:
         word, _, number = file.readline().partition(b" ")
     if word != event:
@@ -214,7 +214,7 @@ class Request:
     streams: tuple[int, int]
 
     def accept(self) -> list[str]:
-        """Give this process the streams, environment and working directory that are asked for; return the arguments."""
+        """Switch this process to the requested streams, environment and directory. Return ipykernel's arguments."""
         os.setsid()
         for descriptor, stream in enumerate(self.streams, start=1):
             os.dup2(stream, descriptor)
@@ -228,7 +228,7 @@ class Request:
         return list(content["arguments"])
 
     def ready(self) -> None:
-        """Report this process. The connection stays open: if the server is killed, it closes when this process ends."""
+        """Send `ready PID` to the rollout. The socket stays open, to signal this process's end if the server dies."""
         self.connection.sendall(b"ready %d\n" % os.getpid())
 
     def close(self) -> None:
@@ -244,14 +244,14 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
     for name in FIRST:
         importlib.import_module(name)
     for name in (*ON_USE, *LIBRARIES, *preloaded[:1]):  # the first kernel would import them a second time
-        _preload(name)
+        _preload_module(name)
     later = list(preloaded[1:])  # imported while no kernel is requested
-    with _children() as ended:
+    with _watch_child_exits() as ended:
         while True:
             ready, _, _ = select.select([control, ended], [], [], 0 if later else None)
             if ended in ready:
                 os.read(ended, 4096)
-                _report(running)
+                _reap_kernels(running)
             if control in ready and not (running and later):  # a kernel for a later chapter can wait for the imports
                 message, descriptors, _, _ = socket.recv_fds(control, 1, 3)
                 if not message:
@@ -267,16 +267,16 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
                 for stream in streams:
                     os.close(stream)
             elif later:
-                _preload(later.pop(0))
+                _preload_module(later.pop(0))
 
 
-def _preload(name: str) -> None:
+def _preload_module(name: str) -> None:
     with contextlib.suppress(ImportError, AttributeError):  # the cell with this import will show the error
         pkgutil.resolve_name(name)
 
 
 @contextlib.contextmanager
-def _children() -> Iterator[int]:
+def _watch_child_exits() -> Iterator[int]:
     """Yield a file descriptor that becomes readable when a child ended."""
     reading, writing = os.pipe()
     os.set_blocking(writing, False)
@@ -291,8 +291,8 @@ def _children() -> Iterator[int]:
         os.close(writing)
 
 
-def _report(running: dict[int, socket.socket]) -> None:
-    """Send the exit statuses of the kernels that ended."""
+def _reap_kernels(running: dict[int, socket.socket]) -> None:
+    """Remove the kernels that have ended from `running`, and send their exit statuses to the rollout."""
     for pid in list(running):
         ended, status = os.waitpid(pid, os.WNOHANG)
         if ended:

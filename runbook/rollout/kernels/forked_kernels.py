@@ -49,7 +49,7 @@ class ForkedProvisioner(WaitingProvisioner):
 
     async def launch_kernel(self, cmd: list[str], **options: Any) -> Any:
         """Start the kernel, and return how to connect to it."""
-        process = self._fork(cmd, **options)
+        process = self._try_to_fork(cmd, **options)
         if process is None:
             return await super().launch_kernel(cmd, **options)
         self.process = cast(Any, process)  # like a Popen
@@ -64,7 +64,7 @@ class ForkedProvisioner(WaitingProvisioner):
                 break
             await asyncio.sleep(0.005)
 
-    def _fork(
+    def _try_to_fork(
         self, cmd: list[str], *, env: dict[str, str], stderr: Any = None, cwd: str | None = None, **_: Any
     ) -> Kernel | None:
         """Return a forked kernel; None if the command or the environment needs a Python of its own, or fork fails."""

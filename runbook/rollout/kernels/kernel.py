@@ -45,7 +45,7 @@ class NotebookKernel:
         self._directory = sockets.directory("kernel-ipc-99")
         self.stderr = Path(self._directory.name, "stderr")
         self._thread = futures.ThreadPoolExecutor(1, thread_name_prefix="kernel")
-        self._started = self._thread.submit(self._start)
+        self._started = self._thread.submit(self._start_kernel)
 
     def wait(self) -> None:
         """Wait until the process was started, or could not be."""
@@ -54,22 +54,22 @@ class NotebookKernel:
     def manager(self) -> AsyncKernelManager:
         """Return the manager of the kernel. A kernel that died while idle is replaced. Raises NoSuchKernel."""
         if not run_sync(self._started.result().is_alive)():
-            self._end()
-            self._started = self._thread.submit(self._start)
+            self._shut_down_kernel()
+            self._started = self._thread.submit(self._start_kernel)
         return self._started.result()
 
     def interrupt(self) -> None:
         """Ask the kernel to stop at a safe point; without an open chapter, interrupt its cell. Waits for nothing."""
-        provisioner = self._provisioner()
+        provisioner = self._find_provisioner()
         if provisioner is not None and not provisioner.request_stop():
             provisioner.signal_group(signal.SIGINT)
 
     def abort(self) -> None:
         """Kill the kernel. Waits for nothing."""
-        if provisioner := self._provisioner():
+        if provisioner := self._find_provisioner():
             provisioner.signal_group(signal.SIGKILL)
 
-    def _provisioner(self) -> WaitingProvisioner | None:
+    def _find_provisioner(self) -> WaitingProvisioner | None:
         if not self._started.done() or self._started.exception() is not None:
             return None
         provisioner = self._started.result().provisioner
@@ -83,10 +83,11 @@ class NotebookKernel:
         """Kill the kernel if it still runs, and remove its directory. A second call does nothing."""
         self._thread.shutdown()
         if self._started.exception() is None:
-            self._end()
+            self._shut_down_kernel()
         self._directory.cleanup()
 
-    def _start(self) -> AsyncKernelManager:
+    def _start_kernel(self) -> AsyncKernelManager:
+        """Start the kernel process, forked from the server if possible, and return its manager."""
         connection = str(self.stderr.with_name("kernel.json"))  # the sockets are beside it: keep it short
         manager = AsyncKernelManager(
             kernel_name=self._name, kernel_spec_manager=OwnPython(), transport="ipc", connection_file=connection
@@ -103,7 +104,7 @@ class NotebookKernel:
             asyncio.run(cast(Any, starting))  # `run_sync` would leave an event loop open in this thread
         return manager
 
-    def _end(self) -> None:
+    def _shut_down_kernel(self) -> None:
         manager = self._started.result()
         if run_sync(manager.is_alive)():
             run_sync(manager.shutdown_kernel)(now=True)

@@ -32,7 +32,7 @@ def accept_yes() -> None:
 
 
 def end_recorded_approvals() -> None:
-    """Make papermill run a notebook that lies in a closed record only with new parameters.
+    """Patch papermill's loader, so that a notebook from a closed record cannot reuse its parameters and approvals.
 
     A working copy, and a notebook of a format before 8, do not name their record. Only papermill knows their path.
     """
@@ -42,6 +42,7 @@ def end_recorded_approvals() -> None:
         return
 
     def load_notebook_node(notebook_path: Any) -> Any:
+        """Load a notebook. If it lies in a record, revoke its approvals in the loaded copy."""
         from runbook.records import record  # papermill's start does not need these
         from runbook.rollout import parameter_cells
 

@@ -49,7 +49,7 @@ def make_default() -> None:
 
 
 def _is_this_python(program: str) -> bool:
-    """Return whether a program has this package. The interpreters of all virtual environments may be one file."""
+    """Return whether `program` is this environment's Python. Several environments may link to one interpreter."""
     is_beside = os.path.dirname(program) == os.path.dirname(sys.executable)
     return is_beside and os.path.realpath(program) == os.path.realpath(sys.executable)
 
@@ -58,7 +58,7 @@ class WaitingProvisioner(LocalProvisioner):
     """Starts local kernels. A shutdown first waits until the kernel has closed a chapter in mode `apply`."""
 
     async def pre_launch(self, **options: Any) -> dict[str, Any]:
-        """Return how to start the kernel. One of this environment gets the extension `stopping`."""
+        """Return the launch options. A kernel of this Python environment also loads the extension `stopping`."""
         launch = await super().pre_launch(**options)
         program, *arguments = launch["cmd"]
         if _is_this_python(program) and any(name in arguments for name in _PROGRAMS):

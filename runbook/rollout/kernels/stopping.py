@@ -111,16 +111,16 @@ class StopGuard:
         self._released = threading.Event()
         # An ignored SIGHUP, as under nohup, stays ignored.
         numbers = [number for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) != signal.SIG_IGN]
-        self._handlers = {number: signal.signal(number, self._handle) for number in numbers}
+        self._handlers = {number: signal.signal(number, self._handle_stop_signal) for number in numbers}
         for number in _CAUSES:  # never restored: by default, a late one would kill the kernel
-            signal.signal(number, self._handle)
+            signal.signal(number, self._handle_stop_signal)
         self._lock = os.open(self._application.abs_connection_file, os.O_RDONLY)
         fcntl.flock(self._lock, fcntl.LOCK_SH)
         StopGuard.current = self
         threading.Thread(target=self._stop_on_request, name="stop", daemon=True).start()
 
     def release(self) -> None:
-        """Let the launcher go on. Without a request, the kernel stays, and signals have their former effect."""
+        """Unlock the connection file, so the launcher continues. If no stop was requested, restore the signals."""
         os.close(self._lock)
         self._released.set()
         if self.reason:
@@ -130,8 +130,8 @@ class StopGuard:
             for number, handler in self._handlers.items():
                 signal.signal(number, handler)
 
-    def _handle(self, number: int, frame: FrameType | None) -> None:
-        """Note a request, and interrupt the running cell if that is safe now."""
+    def _handle_stop_signal(self, number: int, frame: FrameType | None) -> None:
+        """Store the reason for the stop. Raise KeyboardInterrupt in the running cell if that is safe now."""
         if not self.reason:
             self.is_shutdown = number == SHUTDOWN
             self.reason = f"interrupted by {_CAUSES.get(number) or signal.Signals(number).name}"
@@ -149,7 +149,7 @@ class StopGuard:
         return any(caller.f_globals is namespace for caller, _ in traceback.walk_stack(frame))
 
     def _stop_on_request(self) -> None:
-        """Wait for a request. Then repeat it until the chapter has closed, and exit."""
+        """Wait for a stop request. Then signal the main thread until the chapter has closed, and exit the process."""
         while not self.reason:
             if self._released.wait(_INTERVAL) and not self.reason:
                 return

@@ -87,12 +87,14 @@ class EnsembleLock:
 
     def is_held(self) -> bool:
         """Return whether the znodes of this lock still exist in the ensemble. If a member is lost, ask another."""
-        if (exists := self._exists()) is None:
-            exists = poll(self._exists, until=lambda answer: answer is not None, seconds=PATIENCE, interval=0.1)
+        if (exists := self._check_own_znodes()) is None:
+            exists = poll(
+                self._check_own_znodes, until=lambda answer: answer is not None, seconds=PATIENCE, interval=0.1
+            )
         return bool(exists)
 
-    def _exists(self) -> bool | None:
-        """Ask the current member for the znodes of this lock. Return None if it does not answer."""
+    def _check_own_znodes(self) -> bool | None:
+        """Return whether this lock's znodes exist; None without an answer. After a timeout, switch members."""
         client = self.client
         if client is None or not self.valid:
             return False
@@ -121,18 +123,18 @@ class EnsembleLock:
             return "zookeeper.lock_path is null in the parameters"
         for attempt in range(ATTEMPTS):
             errors = _connection_errors(self._site)
-            reason = self._attempt(errors, max(PATIENCE, self._session) if attempt else PATIENCE)
+            reason = self._try_to_lock(errors, max(PATIENCE, self._session) if attempt else PATIENCE)
             if reason is None:
                 return None
             answers = _ask_members(self._site, errors)
             if sum(answer.is_new for answer in answers.values()) == len(self._site.having("zookeeper")):
                 return NOT_SET_UP
-            doubts = _may_serve(self._site, errors, answers)
+            doubts = _find_possible_servers(self._site, errors, answers)
             if not doubts:
                 return reason
             if None not in errors.values() and doubts[0].presence is Presence.UNKNOWN:
                 break  # neither the ports nor the hosts answer
-        raise self._out_of_reach(str(reason), doubts)
+        raise self._build_unreachable_error(str(reason), doubts)
 
     def release(self) -> None:
         """Release the lock by ending the ZooKeeper session. A second call does nothing."""
@@ -142,24 +144,27 @@ class EnsembleLock:
             self.client.close()
             self.client = None
 
-    def _attempt(self, errors: _Errors, seconds: float) -> str | None:
-        """Take the lock, waiting `seconds` for a session. Return None, or why there was none. Raises like `take`."""
+    def _try_to_lock(self, error_by_member: _Errors, seconds: float) -> str | None:
+        """Take the lock through the members that accept connections, waiting up to `seconds` for a session.
+
+        Return None on success, or why ZooKeeper could not be reached. Raises LockHeld and LockUnavailable.
+        """
         members = self._site.zookeeper_hosts
-        if listening := [member for member, error in errors.items() if error is None]:
+        if listening := [member for member, error in error_by_member.items() if error is None]:
             try:
-                self._take(listening, seconds)
+                self._connect_and_lock(listening, seconds)
             except NOT_ANSWERING as error:
                 self.release()
                 return f"the ensemble {members} does not answer ({type(error).__name__})"
             return None
-        failures = [error for error in errors.values() if isinstance(error, TunnelFailed)]
+        failures = [error for error in error_by_member.values() if isinstance(error, TunnelFailed)]
         for failure in failures:
             if isinstance(failure, ForwardingForbidden):
                 raise LockUnavailable(f"{self._place}: the lock cannot be taken: {failure.message}", failure.hint)
         return failures[0].message if failures else f"no member of {members} accepts connections"
 
-    def _out_of_reach(self, reason: str, doubts: list[serving.Serving]) -> LockUnavailable:
-        """Return the error for an ensemble in which another machine may hold the lock."""
+    def _build_unreachable_error(self, reason: str, doubts: list[serving.Serving]) -> LockUnavailable:
+        """Return the error for an unreachable ensemble that may be running, so another machine may hold the lock."""
         evidence = "; ".join(doubt.evidence for doubt in doubts)
         message = f"{self._place}: the lock cannot be taken: {reason}"
         if doubts[0].presence is Presence.PRESENT:
@@ -174,35 +179,36 @@ class EnsembleLock:
             "`zookeeper.lock_path: null` for the repair",
         )
 
-    def _take(self, listening: Collection[str], seconds: float) -> None:
+    def _connect_and_lock(self, listening: Collection[str], seconds: float) -> None:
+        """Open a session as `self.client`, lock every path, and set `valid`. Raises LockUnavailable on a refusal."""
         client = self.client = new_client(self._site, self._session, listening)
         try:
             client.start(seconds)
-            client.add_listener(self._watch)
+            client.add_listener(self._invalidate_if_lost)
             self._nodes = [self._wait_for_lock(client, path) for path in self._paths]
         except NOT_ANSWERING:
             raise
         except KazooException as error:
-            refusal = self._unavailable(client, error)
+            refusal = self._build_refusal_error(client, error)
             self.release()
             raise refusal from error
         self.valid = True
 
-    def _watch(self, state: str) -> None:
+    def _invalidate_if_lost(self, state: str) -> None:
         if state == KazooState.LOST:  # the session has ended
             self.valid = False
 
     def _wait_for_lock(self, client: KazooClient, path: str) -> str:
         """Take a lock, and return our znode. If its holder may have been killed, wait for the end of its session."""
         self._path = path
-        self._remove_dead(client)
-        patience, holder = PATIENCE, self._current(client)
+        self._remove_stale_znodes(client)
+        patience, holder = PATIENCE, self._read_holder(client)
         if holder is not None and not holder.running:
             patience = self._session + 2 * self._tick  # ZooKeeper ends sessions once per tick
             self._note(
                 Note.detail(
-                    f"{self._place}: {_describe(holder)}; waiting up to {patience:.0f} s for ZooKeeper to end the "
-                    "session of a killed process",
+                    f"{self._place}: {_describe_holder(holder)}; waiting up to {patience:.0f} s for ZooKeeper to end "
+                    "the session of a killed process",
                     at_once=True,
                 )
             )
@@ -211,29 +217,31 @@ class EnsembleLock:
             if not lock.acquire(timeout=patience):
                 raise ConnectionLoss("while waiting for the lock")
         except LockTimeout:
-            holder = self._current(client)
+            holder = self._read_holder(client)
             self.release()
             if holder is not None and holder.running is False:
-                raise LockHeld(f"{self._place}: {_describe(holder)}", "run again when its session has ended") from None
+                raise LockHeld(
+                    f"{self._place}: {_describe_holder(holder)}", "run again when its session has ended"
+                ) from None
             raise lock_held(self._site.name, holder, self._place) from None
         return f"{self._path}/{lock.node}"
 
-    def _remove_dead(self, client: KazooClient) -> None:
+    def _remove_stale_znodes(self, client: KazooClient) -> None:
         """Remove znodes left by ended processes of this machine or by an earlier session of this process."""
         with contextlib.suppress(NoNodeError, NoAuthError):  # gone, or created with other credentials
-            for node, holder in self._contenders(client):
+            for node, holder in self._list_contenders(client):
                 if holder is not None and (holder == self._holder or holder.running is False):
                     client.delete(node)
                     if holder != self._holder and self._path == self._paths[0]:
-                        self._note(f"{self._place}: {_describe(holder)}; the lock was removed")
+                        self._note(f"{self._place}: {_describe_holder(holder)}; the lock was removed")
 
-    def _current(self, client: KazooClient) -> Holder | None:
+    def _read_holder(self, client: KazooClient) -> Holder | None:
         """Return the holder of the lock; None if it cannot be read."""
         with contextlib.suppress(KazooException):
-            return next((holder for _, holder in self._contenders(client)), None)
+            return next((holder for _, holder in self._list_contenders(client)), None)
         return None
 
-    def _contenders(self, client: KazooClient) -> list[tuple[str, Holder | None]]:
+    def _list_contenders(self, client: KazooClient) -> list[tuple[str, Holder | None]]:
         """Return the path and holder of each znode that holds or waits for the lock, the current holder first."""
         contenders = []
         for name in sorted(client.get_children(self._path), key=lambda name: name.rpartition("__")[2]):
@@ -242,7 +250,7 @@ class EnsembleLock:
                 contenders.append((f"{self._path}/{name}", Holder.of(data.decode(errors="replace"))))
         return contenders
 
-    def _unavailable(self, client: KazooClient, error: KazooException) -> LockUnavailable:
+    def _build_refusal_error(self, client: KazooClient, error: KazooException) -> LockUnavailable:
         """Return the error for a znode that ZooKeeper refuses, including the ACL that denies access."""
         message = f"{self._place}: the lock cannot be taken: {type(error).__name__} {error}".rstrip()
         if not isinstance(error, NoAuthError):
@@ -251,7 +259,7 @@ class EnsembleLock:
         try:
             while node != "/" and client.exists(node) is None:  # find the deepest znode that exists
                 node = node.rpartition("/")[0] or "/"
-            acl = f"the ACL of {node} is {_format(client.get_acls(node)[0])}"
+            acl = f"the ACL of {node} is {_format_acls(client.get_acls(node)[0])}"
         except (KazooException, KazooTimeoutError) as unreadable:  # ZooKeeper 3.4.14 and later also protect the ACL
             acl = f"the ACL of {node} cannot be read either ({type(unreadable).__name__})"
         root = self._site.zookeeper.lock_path
@@ -290,25 +298,27 @@ def _connection_errors(site: Site) -> dict[str, OSError | TunnelFailed | None]:
     return connection_errors(site.zookeeper_hosts, PATIENCE)
 
 
-def _refusing(site: Site, errors: _Errors) -> set[str]:
+def _find_refusing_members(site: Site, errors: _Errors) -> set[str]:
     """Return the names of the members whose client port refused the connection."""
     members, port = site.having("zookeeper"), site.zookeeper.client_port
     return {host.name for host in members if isinstance(errors[f"{host.address}:{port}"], ConnectionRefusedError)}
 
 
 def _ask_members(site: Site, errors: _Errors) -> dict[str, serving.Serving]:
-    """Ask the members on their hosts, except those on this machine whose port is closed."""
-    members, refused = site.having("zookeeper"), _refusing(site, errors)
+    """Ask each member over SSH whether it serves. Skip those on this machine whose client port is closed."""
+    members, refused = site.having("zookeeper"), _find_refusing_members(site, errors)
     asked = [host for host in members if not (host.name in refused and _is_this_machine(host.address))]
     return serving.ask(site, asked) if asked else {}
 
 
-def _may_serve(site: Site, errors: _Errors, answers: Mapping[str, serving.Serving]) -> list[serving.Serving]:
+def _find_possible_servers(
+    site: Site, errors: _Errors, answers: Mapping[str, serving.Serving]
+) -> list[serving.Serving]:
     """Return the members that serve, or else the unknown ones if they could be a quorum. Empty: the ensemble is down.
 
     A firewall can refuse a connection as a closed port does, so a refusal decides only if the host itself cannot tell.
     """
-    members, refused = site.having("zookeeper"), _refusing(site, errors)
+    members, refused = site.having("zookeeper"), _find_refusing_members(site, errors)
     if present := [answer for answer in answers.values() if answer.presence is Presence.PRESENT]:
         return present
     refused -= {name for name, answer in answers.items() if answer.listens}
@@ -322,13 +332,13 @@ def _is_this_machine(address: str) -> bool:
     return bool(re.fullmatch(r"127\.[\d.]+", address)) and not routes.through_ssh(address)
 
 
-def _describe(holder: Holder) -> str:
+def _describe_holder(holder: Holder) -> str:
     if holder.running is False:
         return f"process {holder.process} of this machine left the lock when it was killed (record {holder.record})"
     return f"the lock is held by {holder}"
 
 
-def _format(acls: list[ACL]) -> str:
+def _format_acls(acls: list[ACL]) -> str:
     """Return ACLs as zkCli.sh prints them: `world:anyone:cdrwa`."""
     letters = {4: "c", 8: "d", 1: "r", 2: "w", 16: "a"}
     return ", ".join(

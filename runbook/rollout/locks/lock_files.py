@@ -53,7 +53,7 @@ class LockFiles:
             try:
                 file.acquire()
             except filelock.Timeout as timeout:
-                raise self._held(path) from timeout
+                raise self._build_held_error(path) from timeout
             except (OSError, NotImplementedError) as error:  # the latter on filesystems without flock
                 reason = getattr(error, "strerror", None) or error
                 raise RecordError(f"{path}: cannot lock the file: {reason}", "remove it if no rollout runs") from error
@@ -80,7 +80,7 @@ class LockFiles:
                     os.truncate(file.lock_file, 0)
                 file.release()
 
-    def _held(self, path: Path) -> LockHeld:
+    def _build_held_error(self, path: Path) -> LockHeld:
         """Return the error for a file that another process has locked, after waiting for the name of that process."""
         holder = poll(
             lambda: read_holder(path),
@@ -102,9 +102,9 @@ def lock_files(site: Site) -> tuple[Path, ...]:
     """
     named = addresses(site)
     hosts = sorted({host for host, _ in named})
-    numbers = dict(zip(hosts, run_concurrently(_resolve, hosts, name="resolve"), strict=True))
+    numbers = dict(zip(hosts, run_concurrently(_resolve_addresses, hosts, name="resolve"), strict=True))
     numbered = {(number, port) for host, port in named for number in numbers[host]}
-    return tuple(lock_file(_directory(), host, port) for host, port in sorted(named | numbered))
+    return tuple(lock_file(_ensure_lock_directory(), host, port) for host, port in sorted(named | numbered))
 
 
 def holder_of(site: Site) -> Holder | None:
@@ -127,18 +127,20 @@ def lock_file(directory: Path, host: str, port: int) -> Path:
 
 def addresses(site: Site) -> set[tuple[str, int]]:
     """Return the address and port of each host's SSH server and each ensemble member, as given in the parameters."""
-    servers = {(_normalize(host.address), host.ssh.port) for host in site.hosts}
-    return servers | {(_normalize(host.address), site.zookeeper.client_port) for host in site.having("zookeeper")}
+    servers = {(_normalize_address(host.address), host.ssh.port) for host in site.hosts}
+    return servers | {
+        (_normalize_address(host.address), site.zookeeper.client_port) for host in site.having("zookeeper")
+    }
 
 
-def _normalize(address: str) -> str:
+def _normalize_address(address: str) -> str:
     try:
         return str(ipaddress.ip_address(address))
     except ValueError:
         return address.lower().rstrip(".")
 
 
-def _resolve(host: str) -> set[str]:
+def _resolve_addresses(host: str) -> set[str]:
     """Return the IP addresses of a host; none if its name cannot be resolved."""
     with contextlib.suppress(ValueError):
         return {str(ipaddress.ip_address(host))}
@@ -148,8 +150,8 @@ def _resolve(host: str) -> set[str]:
         return set()
 
 
-def _directory() -> Path:
-    """Return the directory of the lock files, which all users of the machine share.
+def _ensure_lock_directory() -> Path:
+    """Return the directory of the lock files, creating it if necessary. All users of the machine may write to it.
 
     It has no sticky bit: with one, Linux (fs.protected_regular) and filelock 4 refuse files that another user left.
     """

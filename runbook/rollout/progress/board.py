@@ -70,14 +70,14 @@ class Board:
                         chapter.section = ""
                 case "step":
                     self._hosts.pop(entry["host"], None)
-        self.order.add(entry, self._print)
+        self.order.add(entry, self._print_entry)
 
     def _clear_hosts(self, entry: Entry) -> None:
         """Remove the rows of the hosts, except those that show another chapter than that of `entry`."""
         own = (None, entry.get("chapter"))
         self._hosts = {name: event for name, event in self._hosts.items() if event.get("chapter") not in own}
 
-    def _print(self, entry: Entry) -> None:
+    def _print_entry(self, entry: Entry) -> None:
         for line in self.describe(entry):
             self.console.print(line, soft_wrap=True)
 
@@ -89,9 +89,10 @@ class Board:
 
     def __rich__(self) -> Group:
         with self._lock:
-            return Group(self._chapter_rows(), self._host_rows())
+            return Group(self._build_chapter_table(), self._build_host_table())
 
-    def _chapter_rows(self) -> Table:
+    def _build_chapter_table(self) -> Table:
+        """Return a table with each chapter's title, elapsed time, and outcome or running section."""
         table = Table.grid(padding=(0, 2))
         for chapter in self._chapters:
             elapsed = (chapter.ended or time.monotonic()) - chapter.began
@@ -101,7 +102,8 @@ class Board:
             table.add_row(Text(chapter.title), clock(elapsed), state)
         return table
 
-    def _host_rows(self) -> Table:
+    def _build_host_table(self) -> Table:
+        """Return a table with the current step and progress bar of up to `HOSTS` hosts."""
         table = Table.grid(padding=(0, 2))
         for name, event in sorted(self._hosts.items())[:HOSTS]:
             total = event.get("total") or 0

@@ -46,16 +46,16 @@ class Channel:
     def send(self, event: dict[str, Any]) -> None:
         """Send a `progress` event to the display of the rollout."""
         shown = {name: event[name] for name in SHOWN if name in event}
-        self._send(json.dumps({**shown, "step": event["step"][:LONGEST]}, default=str).encode())
+        self._send_datagram(json.dumps({**shown, "step": event["step"][:LONGEST]}, default=str).encode())
 
     def wake(self) -> None:
         """Tell the display of the rollout that the journal has new entries."""
-        self._send(b"")
+        self._send_datagram(b"")
 
     def close(self) -> None:
         self._socket.close()
 
-    def _send(self, datagram: bytes) -> None:
+    def _send_datagram(self, datagram: bytes) -> None:
         if self._address is None:
             return
         # a slow or missing display must not delay or fail the work
@@ -98,7 +98,7 @@ class ProgressServer:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.bind(self.address)
         self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._listen, name="progress", daemon=True)
+        self._thread = threading.Thread(target=self._receive_datagrams, name="progress", daemon=True)
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -117,30 +117,31 @@ class ProgressServer:
         """Return a pulse that beats only with the events of the chapter with this number."""
         return self._pulses.setdefault(chapter, Pulse())
 
-    def _beat(self, event: dict[str, Any]) -> None:
+    def _beat_chapter_pulse(self, event: dict[str, Any]) -> None:
         if pulse := self._pulses.get(event.get("chapter")):
             pulse.beat()
 
-    def _listen(self) -> None:
+    def _receive_datagrams(self) -> None:
+        """Until the server ends, beat the pulses and pass progress events and new journal entries to the view."""
         ended = False
         while not ended:
             datagram = self._socket.recv(65536)
             self.pulse.beat()
             ended = self._ended.is_set()
             if datagram:
-                self._beat(event := json.loads(datagram))
+                self._beat_chapter_pulse(event := json.loads(datagram))
                 self._view.progress(event)
             with self._showing:
                 self._show_entries()
 
     def _show_entries(self) -> None:
         for entry in self._tail.read():
-            self._beat(entry)
+            self._beat_chapter_pulse(entry)
             self._view.entry(entry)
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
-        """Show what has happened so far, then leave the terminal to the `with` block."""
+        """Show the pending journal entries, then keep the view off the terminal during the `with` block."""
         with self._showing:
             self._show_entries()
             self._view.entry({"event": PAUSED})

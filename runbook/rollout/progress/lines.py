@@ -53,20 +53,21 @@ class BriefLines:
     def __call__(self, entry: Entry) -> Iterator[Text]:
         event = entry["event"]
         if event == "step" and entry["status"] == Status.CHANGED:
-            self._hold(entry)
+            self._hold_step(entry)
         is_break = event in ("section_finished", "chapter_finished", "stopped", PAUSED)
         if is_break or time.monotonic() - self._held_since >= HELD:
-            yield from self._release()
+            yield from self._flush_held_steps()
         if event == "chapter_finished":
-            yield coloured(Outcome(entry["outcome"]), _chapter_ending(entry))
+            yield coloured(Outcome(entry["outcome"]), _describe_chapter_end(entry))
         yield from self._urgent(entry)
 
-    def _hold(self, step: Entry) -> None:
+    def _hold_step(self, step: Entry) -> None:
         if not self._held:
             self._held_since = time.monotonic()
         self._held.setdefault(step["step"], []).append(step)
 
-    def _release(self) -> Iterator[Text]:
+    def _flush_held_steps(self) -> Iterator[Text]:
+        """Yield one line per held step label, with all hosts that it changed, and empty the buffer."""
         held, self._held = self._held, {}
         for label, steps in held.items():
             parts = ["changed", name_hosts((step["host"] for step in steps), self._hosts), label]
@@ -91,10 +92,10 @@ def line_of(entry: Entry) -> Text | None:
             outcome = Outcome(entry["outcome"])
             reason = f": {entry['reason']}" if outcome is Outcome.DIED else ""  # a failure was shown with its section
             remarks = f" ({'; '.join(entry['remarks'])})" if entry.get("remarks") else ""
-            return coloured(outcome, f"{_chapter_ending(entry)}{reason}{remarks}")
+            return coloured(outcome, f"{_describe_chapter_end(entry)}{reason}{remarks}")
         case "section_finished":
             outcome = Outcome(entry["outcome"])
-            text = f"  {section_heading(entry)}: {_section_ending(entry)} ({duration(entry['seconds'])})"
+            text = f"  {section_heading(entry)}: {_describe_section_end(entry)} ({duration(entry['seconds'])})"
             return coloured(outcome, text)
         case "section_skipped":
             return Text(f"  {entry['section']} {entry['title']}: {entry['reason']}", style="dim")
@@ -127,11 +128,11 @@ def chapter_outcome(entry: Entry) -> str:
     return str(entry["outcome"])
 
 
-def _chapter_ending(entry: Entry) -> str:
+def _describe_chapter_end(entry: Entry) -> str:
     return chapter_ending(entry["chapter"], entry.get("title", ""), chapter_outcome(entry))
 
 
-def _section_ending(entry: Entry) -> str:
+def _describe_section_end(entry: Entry) -> str:
     """Return the outcome of a `section_finished` entry, with its error or what it left out."""
     outcome: str = entry["outcome"]
     omissions: str = entry.get("omissions", "")
@@ -158,7 +159,7 @@ class InOrder:
         self._ended: set[str] = set()
 
     def add(self, entry: Entry, show: Callable[[Entry], None]) -> None:
-        """Call `show` with the entry as soon as it is its turn."""
+        """Call `show` with the entry now, or, for a held chapter, once all earlier chapters have ended."""
         if entry["event"] == "stopped":
             self.close()
         if (number := entry.get("chapter", "")) not in self._numbers:
@@ -167,14 +168,14 @@ class InOrder:
         self._held.setdefault(number, []).append(partial(show, entry))
         if entry["event"] == "chapter_finished":
             self._ended.add(number)
-        self._release()
+        self._show_due_entries()
 
     def close(self) -> None:
-        """Show all that is held back. On a full disk the end of a chapter is never recorded."""
+        """Show all held entries. On a full disk the end of a chapter is never recorded."""
         self._ended.update(self._held)
-        self._release()
+        self._show_due_entries()
 
-    def _release(self) -> None:
+    def _show_due_entries(self) -> None:
         for number, held in self._held.items():
             while held:
                 held.pop(0)()

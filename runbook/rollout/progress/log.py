@@ -34,13 +34,15 @@ class PlainProgress:
         self._work: dict[str | None, str] = {}  # the latest progress in that place
         self._is_asking = False
         self._lock = threading.Lock()
-        self.reminder = Reminder(self._describe_work, lambda text: self._log(Text(f"  {text} ...", style="dim")))
+        self.reminder = Reminder(
+            self._describe_work, lambda text: self._print_with_time(Text(f"  {text} ...", style="dim"))
+        )
 
     def entry(self, entry: Entry) -> None:
         """Print the lines of an entry when its chapter has its turn."""
         with self._lock:
-            self._follow(entry)
-        self._order.add(entry, self._print)
+            self._track_entry(entry)
+        self._order.add(entry, self._print_entry)
 
     def progress(self, event: dict[str, Any]) -> None:
         """Keep the progress of a step for the next reminder."""
@@ -50,8 +52,8 @@ class PlainProgress:
         with self._lock:
             self._work[event.get("chapter")] = text
 
-    def _follow(self, entry: Entry) -> None:
-        """Update what each chapter is doing."""
+    def _track_entry(self, entry: Entry) -> None:
+        """Update the stored section and progress of the entry's chapter, and whether a person is being asked."""
         chapter = entry.get("chapter")
         self._is_asking = entry["event"] == PAUSED
         match entry["event"]:
@@ -76,10 +78,10 @@ class PlainProgress:
                     return f"{place}: {work}"
             return next(iter(self._places.values()), self._work.get(None, "between chapters"))
 
-    def _print(self, entry: Entry) -> None:
+    def _print_entry(self, entry: Entry) -> None:
         for line in self._describe(entry):
-            self._log(line)
+            self._print_with_time(line)
 
-    def _log(self, line: Text) -> None:
+    def _print_with_time(self, line: Text) -> None:
         self.reminder.note_output()
         self._console.print(Text(f"{clock(time.monotonic() - self._began)} ") + line, soft_wrap=True)

@@ -84,7 +84,11 @@ class Resumption:
                 raise ParameterError.of(site_file, _ROUTES, message, hint)
             changed = (_ROUTES,)
         return cls(
-            directory, history, changed, _rebooted(Site.load(site_file), history), closing.overtaken(directory, history)
+            directory,
+            history,
+            changed,
+            _find_rebooted_hosts(Site.load(site_file), history),
+            closing.overtaken(directory, history),
         )
 
     @property
@@ -102,7 +106,7 @@ class Resumption:
 
     @property
     def notes(self) -> list[str]:
-        """The reasons why nothing that was completed counts any more."""
+        """The reasons why all sections must run again; empty if completed ones still count."""
         reasons = [f"{host} was rebooted, which ends ZooKeeper" for host in self.rebooted]
         reasons += [f"{name} changed" for name in self.accepted]
         reasons += [f"{name} has changed the site since the last attempt" for name in self.overtaken]
@@ -117,14 +121,14 @@ class Resumption:
 
     def is_completed(self, number: str) -> bool:
         """Return whether the chapter with this number ended without a failure, and has no section to run again."""
-        chapter = self._chapter(number)
+        chapter = self._find_chapter(number)
         if chapter is None or not chapter.finished or chapter.outcome.is_failure or chapter.attempt < self._valid_from:
             return False
         return all(self._is_kept(section) for section in chapter.counted if section.number)
 
     def scope(self, scope: Scope, number: str) -> Scope:
         """Return `scope` for one chapter, without the sections that were completed."""
-        chapter = self._chapter(number) or ChapterHistory(number, "")
+        chapter = self._find_chapter(number) or ChapterHistory(number, "")
         kept = [section for section in chapter.sections if self._is_kept(section)]
         completed = tuple(Completed(part.number, part.title, part.attempt, part.call) for part in kept)
         return replace(scope, attempt=self.attempt, completed=completed, outcome=chapter.achieved_by(kept))
@@ -148,7 +152,7 @@ class Resumption:
         if (self.directory / notebook).exists():
             attempts.move(self.directory, notebook, self.attempt - 1)
 
-    def _chapter(self, number: str) -> ChapterHistory | None:
+    def _find_chapter(self, number: str) -> ChapterHistory | None:
         return next((chapter for chapter in self.history.chapters if chapter.number == number), None)
 
 
@@ -157,17 +161,17 @@ def scope_of(history: History) -> Scope:
     return Scope.of_options({name: value for name, value in history.options.items() if value})
 
 
-def _rebooted(site: Site, history: History) -> tuple[str, ...]:
+def _find_rebooted_hosts(site: Site, history: History) -> tuple[str, ...]:
     """Return the reachable ZooKeeper hosts that were booted after the rollout began."""
     from runbook.remote.hosts import Hosts  # a first attempt need not load SSH in this process
 
     began = datetime.fromisoformat(history.started).timestamp()
     with Hosts.of(site, "zookeeper") as hosts:
-        boots = hosts.examine(_booted)
+        boots = hosts.examine(_read_boot_time)
     return tuple(host for host, booted in boots.items() if not isinstance(booted, Unknown) and booted > began)
 
 
-def _booted(host: HostFacts) -> float:
+def _read_boot_time(host: HostFacts) -> float:
     """Return when process 1 started, by this machine's clock. In a container, the uptime is that of the machine."""
     host.load([Clock(), Process(1)])
     clock = host.need(Clock())
@@ -190,9 +194,9 @@ def failed_part(directory: Path, history: History) -> Scope:
     if not hosts:
         raise RecordError(f"{directory}: no host failed in this rollout", hint)
     options = scope_of(history)
-    start = _narrowed(failed[0].number, options.first, history, 0)
+    start = _narrow_bound(failed[0].number, options.first, history, 0)
     return replace(
-        options, first=start, last=_narrowed(history.chapters[-1].number, options.last, history, -1), hosts=hosts
+        options, first=start, last=_narrow_bound(history.chapters[-1].number, options.last, history, -1), hosts=hosts
     )
 
 
@@ -216,23 +220,23 @@ def unfinished(history: History, retry: Scope) -> list[str]:
                 for section, step in steps
                 if step["host"] not in retry.hosts and of_event(step, history.mode) is Outcome.FAILED
             ]
-    if later := _selected(history)[len(history.chapters) :]:
+    if later := _list_selected_chapters(history)[len(history.chapters) :]:
         noun = "chapters" if len(later) > 1 else "chapter"
         lines.append(f"{noun} {', '.join(later)}, not started")
     return lines
 
 
-def _selected(history: History) -> list[str]:
+def _list_selected_chapters(history: History) -> list[str]:
     """Return the numbers of the chapters that a rollout was to run. Before format 4, only its sources name them."""
     if selection := history.inputs.get("selection"):
         return list(selection["chapters"])
     return [Notebook(Path(name)).number for name in history.inputs["sources"] or () if name.endswith(".ipynb")]
 
 
-def _narrowed(chapter: str, bound: str, history: History, end: int) -> str:
+def _narrow_bound(chapter: str, bound: str, history: History, end: int) -> str:
     """Return `bound` (`--from` or `--to`) if it lies in the chapter with this number, otherwise the number.
 
-    `end` is the position of the bound's chapter among the selected ones. Before format 4 the bound's first number was.
+    The bound lies in the selected chapter at index `end`; before format 4, in the chapter of its first number.
     """
-    own = _selected(history)[end] if history.inputs.get("selection") else bound.partition(".")[0]
+    own = _list_selected_chapters(history)[end] if history.inputs.get("selection") else bound.partition(".")[0]
     return bound if bound and own.lstrip("0") == chapter.lstrip("0") else chapter

@@ -34,11 +34,11 @@ class Span:
         """
         position = -0.5
         for number in (*after, section):
-            position = self._position(number, position)
+            position = self._locate_section(number, position)
         return (self.start is None or position >= self.start) and (self.end is None or position <= self.end)
 
-    def _position(self, section: str, previous: float) -> float:
-        """Return the next position of a section, else its last one, as in a loop; else the gap after `previous`."""
+    def _locate_section(self, section: str, previous: float) -> float:
+        """Return a section's next index after `previous`, else its last (a loop); if unlisted, the next gap (x.5)."""
         same = [position for position, number in enumerate(self.order) if number == section]
         if same:
             return next((position for position in same if position > previous), same[-1])
@@ -56,8 +56,8 @@ def select(outline: Outline, first: str = "", last: str = "") -> dict[str, Span]
     Raises ParameterError if a bound names nothing, or `first` runs after `last`.
     """
     chapters = list(outline)
-    begin, start = _places(outline, "from", first)[0] if first else (0, None)
-    finish, end = _places(outline, "to", last)[-1] if last else (len(chapters) - 1, None)
+    begin, start = _resolve_bound(outline, "from", first)[0] if first else (0, None)
+    finish, end = _resolve_bound(outline, "to", last)[-1] if last else (len(chapters) - 1, None)
     if begin > finish or (begin == finish and start is not None and end is not None and start > end):
         hint = f"the range follows the order of execution; use --from {last} --to {first}"
         raise ParameterError.of(COMMAND_LINE, "--from", f"{first} runs after {last}", hint)
@@ -74,8 +74,8 @@ def parts(number: str) -> tuple[int, ...]:
     return tuple(map(int, match[0].split("."))) if match else ()
 
 
-def _places(outline: Outline, option: str, bound: str) -> Sequence[tuple[int, int | None]]:
-    """Return what a bound names, as the positions of chapter and section. Raises ParameterError if it names nothing.
+def _resolve_bound(outline: Outline, option: str, bound: str) -> Sequence[tuple[int, int | None]]:
+    """Return the (chapter, section) indexes that match a bound. Raises ParameterError if there are none.
 
     If sections of several chapters match, as for 2.2, those of the chapter with the bound's first number count.
     """

@@ -1,4 +1,4 @@
-"""The operator's apps that a rollout did not reach, so that its outcome is not taken for theirs."""
+"""Report the operator's apps that a rollout did not reach, so that no one assumes they were deployed."""
 
 from __future__ import annotations
 

@@ -83,19 +83,21 @@ class Scope:
         hosts = tuple(filter(None, (name.strip() for name in (options.get("hosts") or "").split(","))))
         selections = {"from": options.get("from"), "to": options.get("to"), "hosts": hosts}
         problems = [
-            _problem(name, "is empty, and would select nothing", "give a value, or omit the option to select all")
+            _build_option_problem(
+                name, "is empty, and would select nothing", "give a value, or omit the option to select all"
+            )
             for name, selection in selections.items()
             if options.get(name) is not None and not selection
         ]
         for name in ("from", "to"):
             if options.get(name) and not re.fullmatch(r"\d{1,2}(\.\d{1,3})*", options[name], re.ASCII):
                 message = f"expected the number of a chapter or section, got {options[name]!r}"
-                problems.append(_problem(name, message, "for instance 4 or 4.2"))
+                problems.append(_build_option_problem(name, message, "for instance 4 or 4.2"))
         for name in ("max_errors", "max_concurrency"):
             try:
                 Limit.parse("0" if options.get(name) is None else options[name])
             except ValueError as error:
-                problems.append(_problem(name, str(error), "for instance 1 or 10%"))
+                problems.append(_build_option_problem(name, str(error), "for instance 1 or 10%"))
         if problems:
             raise ParameterError(problems)
         first, last, errors, concurrency = (
@@ -144,10 +146,10 @@ class Scope:
         names = [host.name for host in site.hosts]
         if missing := [name for name in self.hosts if name not in names]:
             message = f"the site has no host {', '.join(missing)}"
-            raise ParameterError([_problem("hosts", message, f"its hosts are {', '.join(names)}")])
+            raise ParameterError([_build_option_problem("hosts", message, f"its hosts are {', '.join(names)}")])
         if read_only := [name for name in self.hosts if site.host(name).read_only]:
             message = f"`read_only` is set for {', '.join(read_only)} in the parameters"
-            raise ParameterError([_problem("hosts", message, READ_ONLY_HINT)])
+            raise ParameterError([_build_option_problem("hosts", message, READ_ONLY_HINT)])
 
     def refuse_unconcerned(self, site: Site, needs: Iterable[Sequence[Role]]) -> None:
         """Raise ParameterError if no chapter concerns a selected host. `needs` has the roles that each one needs."""
@@ -156,7 +158,7 @@ class Scope:
         concerned = [host.name for host in site.hosts if roles.intersection(host.roles)]
         if self.hosts and needed and all(needed) and set(self.hosts).isdisjoint(concerned):
             message = f"the selected chapters do not concern {', '.join(self.hosts)}"
-            raise ParameterError([_problem("hosts", message, f"they concern {', '.join(concerned)}")])
+            raise ParameterError([_build_option_problem("hosts", message, f"they concern {', '.join(concerned)}")])
 
     def spans(self, notebooks: Sequence[Notebook], among: Sequence[Notebook] | None = None) -> dict[Notebook, Span]:
         """Return the notebooks that the range touches, each with the part that runs.
@@ -171,7 +173,7 @@ class Scope:
         if not any(notebook.number in spans for notebook in among):
             message = f"no chapter from {self.first or 'the first'} to {self.last or 'the last'}"
             available = ", ".join(notebook.number for notebook in among)
-            raise ParameterError([_problem("from", message, f"available: {available}")])
+            raise ParameterError([_build_option_problem("from", message, f"available: {available}")])
         return {notebook: spans[notebook.number] for notebook in among if notebook.number in spans}
 
     def choose(self, notebooks: Sequence[Notebook]) -> list[Notebook]:
@@ -197,6 +199,6 @@ class Scope:
 EVERYTHING = Scope()
 
 
-def _problem(name: str, message: str, hint: str) -> Problem:
+def _build_option_problem(name: str, message: str, hint: str) -> Problem:
     option = "--parallel" if name == "max_concurrency" else f"--{name.replace('_', '-')}"  # records keep the old key
     return Problem(COMMAND_LINE, 0, option, message, hint)

@@ -151,12 +151,12 @@ def test_audit_counts_what_it_compared(
 
 def test_znode_keeps_the_newest_anchors(ensemble: Ensemble) -> None:
     for number in range(anchors.KEPT + 5):
-        anchors._add(ensemble, PATH, anchors.Anchor(f"r{number}", "0" * 64))
-    kept, _ = anchors._read(ensemble, PATH)
+        anchors._add_anchor(ensemble, PATH, anchors.Anchor(f"r{number}", "0" * 64))
+    kept, _ = anchors._read_anchors(ensemble, PATH)
     assert (len(kept), kept[0].record, kept[-1].record) == (anchors.KEPT, "r5", f"r{anchors.KEPT + 4}")
     ensemble.nodes[PATH] = b"something else", 1
-    anchors._add(ensemble, PATH, anchors.Anchor("r", "0" * 64))
-    assert len(anchors._read(ensemble, PATH)[0]) == 1
+    anchors._add_anchor(ensemble, PATH, anchors.Anchor("r", "0" * 64))
+    assert len(anchors._read_anchors(ensemble, PATH)[0]) == 1
 
 
 def test_missing_ensemble_is_a_note(tmp_path: Path, site: Site, ensemble: Ensemble) -> None:

@@ -35,7 +35,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     shutil.copy(SITE, cluster.site)
     cluster.write(f"import os\nos.chdir({str(tmp_path)!r})", CHOOSE)
     with kernel_environment(tmp_path) as patch:
-        patch.setattr(resuming, "_rebooted", lambda site, history: ())
+        patch.setattr(resuming, "_find_rebooted_hosts", lambda site, history: ())
         patch.chdir(tmp_path)
         Path("newest").write_text("1")
         yield cluster

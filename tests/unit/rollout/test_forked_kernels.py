@@ -157,8 +157,8 @@ def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(own_serv
 def test_kernels_with_a_python_of_their_own_are_not_forked(server: ForkServer) -> None:
     provisioner = ForkedProvisioner(server=server)
     command = [*KERNEL, "-f", "kernel.json"]
-    assert provisioner._fork(command, env={**os.environ, "PYTHONHASHSEED": "7"}) is None
-    assert provisioner._fork(["R", *command[1:]], env=dict(os.environ)) is None
+    assert provisioner._try_to_fork(command, env={**os.environ, "PYTHONHASHSEED": "7"}) is None
+    assert provisioner._try_to_fork(["R", *command[1:]], env=dict(os.environ)) is None
 
 
 def test_signals_reach_a_forked_kernel(server: ForkServer, tmp_path: Path) -> None:

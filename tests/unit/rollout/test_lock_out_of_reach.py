@@ -118,7 +118,7 @@ def test_refusal_does_not_outweigh_a_listener_on_another_interface(fleet: Fleet,
 
 
 def test_lock_is_taken_after_an_election(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(EnsembleLock, "_take", Mock(side_effect=[KazooTimeoutError, None]))
+    monkeypatch.setattr(EnsembleLock, "_connect_and_lock", Mock(side_effect=[KazooTimeoutError, None]))
     with service(replying(FOLLOWER)) as port:
         assert take(fleet, port, None, members=1) is None
 

@@ -76,7 +76,7 @@ def test_the_last_plan_is_applied_unless_a_template_changed(cluster: Cluster) ->
 
 
 def test_a_resumed_rollout_is_bound_to_the_routes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(resuming, "_rebooted", lambda site, history: ())
+    monkeypatch.setattr(resuming, "_find_rebooted_hosts", lambda site, history: ())
     write(cluster.directory / "config")
     write(cluster.site, f"name: one\n{HOSTS}ssh: {{config: config}}\n")
     cluster.write("raise RuntimeError")

@@ -367,4 +367,4 @@ def test_silent_ensemble_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.M
 def test_a_directory_of_locks_that_is_no_local_path_is_refused(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setenv("RUNBOOK_LOCKS", text)
     with pytest.raises(LockUnavailable, match=r"^RUNBOOK_LOCKS: "):
-        lock_files._directory()
+        lock_files._ensure_lock_directory()
