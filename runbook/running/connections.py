@@ -1,4 +1,4 @@
-"""The hosts of a chapter, under the approvals and limits of its run."""
+"""Build the `Hosts` of a chapter, with the approvals and limits of its run."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
     return replace(
         hosts,
         record=chapter.directory.name,
-        approval=_approval(chapter, hosts, terms, supervisor),
+        approval=_build_approval(chapter, hosts, terms, supervisor),
         targets=replace(targets, read_only=hosts.targets.read_only),
         refuses_read_only=chapter.is_operation,  # an operation must not do a part of its work
         choices=chapter.choices,
@@ -32,7 +32,8 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
     )
 
 
-def _approval(chapter: Runnable, hosts: Hosts, terms: Terms, supervisor: Supervisor | None) -> Approval:
+def _build_approval(chapter: Runnable, hosts: Hosts, terms: Terms, supervisor: Supervisor | None) -> Approval:
+    """Return the hosts' `Approval` with this run's consent, terminal, task counter and any second approver."""
     approval = replace(
         hosts.approval,
         consent=replace(terms.consent, reason=terms.consent.reason or chapter.reason),

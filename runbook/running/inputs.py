@@ -86,7 +86,7 @@ class Inputs:
             )
 
     def begin_cell(self) -> None:
-        """Let the next change be compared again."""
+        """Reset `has_begun`, so that the first change of the new cell checks the inputs again."""
         self.has_begun = False
 
     def begin_change(self) -> None:
@@ -100,7 +100,7 @@ class Inputs:
             self.has_begun = True
 
     def begin_rollback(self) -> None:
-        """Let all further changes of this cell pass."""
+        """Set `has_begun`, so that no further change of this cell is refused for outdated input."""
         self.has_begun = True
 
     def _find_changed_parameter(self) -> str | None:
@@ -112,6 +112,7 @@ class Inputs:
         return None
 
     def _find_changed_file(self) -> str | None:
+        """Describe the first input file or SSH route that has changed since the chapter opened; None if none has."""
         for path, digest in self._hashes.items():
             if _hash_file(path) != digest:
                 return f"{path} has changed"

@@ -27,7 +27,7 @@ class FactKeeping:
         self._shared: SharedFacts | None = None
 
     def begin(self, supervisor: Supervisor | None, terms: Terms, *, is_batch: bool) -> None:
-        """Open the cache on the rollout's facts; without these, if all sections only read, and run without a pause."""
+        """Open the fact cache: the rollout's if it is shared, else a new one for a batch run that only reads."""
         chapter = self._chapter
         is_borrowed = self._scope.span is not None and self._scope.notebook != chapter.number  # by a user's notebook
         wants_cache = self._expects_reads or not chapter.is_operation
@@ -46,11 +46,11 @@ class FactKeeping:
             fetch_reads(self._chapter.hosts().selected(), self._chapter.expected_reads)
 
     def call(self, method: Callable[[], Result]) -> Result:
-        """Return what `method` returns. An apply that shares facts tries it on those first (`first_pass.py`)."""
+        """Call `method`, and return its result. An apply first tries it on the shared facts (`first_pass.py`)."""
         if self._shared is None or not self._chapter.may_act:
             return method()
         return with_first_pass(method, self._shared, before_second=clear_output)
 
     def end(self) -> None:
-        """Leave the facts to later chapters."""
+        """Stop using the cache without emptying it, so that later chapters can use its facts."""
         cache.leave()

@@ -69,7 +69,7 @@ class KeptNotebook:
         if shown is not None:
             cells[-1].outputs += _format_outputs(shown)
         self._serializer = NotebookSerializer()  # masks all cells with the secrets that are known by now
-        self._write(cells)
+        self._write_notebook(cells)
 
     def _drop_next_run(self, cells: list[RanCell]) -> None:
         """Remove from the end of `cells` the running one that opens a chapter again, and the parameters before it."""
@@ -81,11 +81,12 @@ class KeptNotebook:
 
     def _save_draft(self) -> None:
         try:
-            self._write(self._log.list_cells())
+            self._write_notebook(self._log.list_cells())
         except RecordError as error:  # the cell must still run: it may roll back
             print_note(str(error))
 
-    def _write(self, cells: list[RanCell]) -> None:
+    def _write_notebook(self, cells: list[RanCell]) -> None:
+        """Replace the draft in the record with a masked notebook of these cells and the chapter's text."""
         import nbformat
 
         position = next(index for index, cell in enumerate(cells) if cell.request == self._opening.request)

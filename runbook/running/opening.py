@@ -1,4 +1,4 @@
-"""What is validated before a chapter has a lock or a record: the parameters of its notebook, and its site."""
+"""Validate a notebook's parameters and load its site, before the chapter has a lock or a record."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def notebook_problems(mode: object, yes: object, active_checks: object, accepted
     problems = []
     if mode not in list(Mode):
         problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
-    problems += _switch_problems("yes", yes)
-    problems += _switch_problems("active_checks", active_checks)
+    problems += _validate_boolean("yes", yes)
+    problems += _validate_boolean("active_checks", active_checks)
     if not is_interactive():
         problems += unknown(injected_names(), accepted, NOTEBOOK)
     return problems
@@ -51,7 +51,7 @@ def notebook_problems(mode: object, yes: object, active_checks: object, accepted
 
 def option_problems(options: Mapping[str, object]) -> list[Problem]:
     """Return a problem for an invalid `approve_all` or `reason` among the options that were given."""
-    problems = _switch_problems("approve_all", options.get("approve_all", False))
+    problems = _validate_boolean("approve_all", options.get("approve_all", False))
     reason = options.get("reason", "")
     if not _is_text(reason):
         hint = "put it in quotes; with papermill, pass it with -r instead of -p"
@@ -59,7 +59,7 @@ def option_problems(options: Mapping[str, object]) -> list[Problem]:
     return problems
 
 
-def _switch_problems(name: str, value: object) -> list[Problem]:
+def _validate_boolean(name: str, value: object) -> list[Problem]:
     if isinstance(value, bool):
         return []
     hint = "use True or False, with the capital letter and without quotes"
@@ -72,7 +72,7 @@ def approval_of(approve_all: bool) -> Any:
     The notebook cannot declare `yes`: papermill would list it, and YAML 1.1 reads that key as a boolean.
     The value is not validated. A variable `yes` in a person's kernel approves nothing.
     """
-    values = _plain_values()
+    values = _read_plain_values()
     if is_batch() and "approve_all" in values:
         return values.get("yes", approve_all)
     return approve_all
@@ -96,13 +96,13 @@ def injected_names() -> list[str]:
     When a chapter is opened, the cells before it have only bound its parameters and imports. Any other plain value was
     injected by papermill, which only warns about parameters that a notebook does not have.
     """
-    values = _plain_values()
+    values = _read_plain_values()
     # For `open`, None is the same as leaving these out. A YAML key without a value gives it.
     absent = {name for name in ("approve_all", "reason") if values.get(name) is None}
     return [name for name in values if name not in absent]
 
 
-def _plain_values() -> dict[str, Any]:
+def _read_plain_values() -> dict[str, Any]:
     """Return the plain values in the namespace of the notebook, by their names."""
     shell = get_ipython()
     if shell is None:

@@ -96,6 +96,7 @@ class OwnCells:
         events.emit(event="section_started", title=TITLE, call=self._running.call)
 
     def _begin_cell(self, info: Any) -> None:
+        """Call `on_cell`, reset the state of the previous cell, and store the id of the one that starts."""
         self.on_cell()
         self._parts = 0
         self.was_interrupted = False
@@ -113,7 +114,7 @@ class OwnCells:
             self._replace_failed_parts()
 
     def _replace_failed_parts(self) -> None:
-        """After a rerun without an error, replace the failures and the drift of steps that have left the cell."""
+        """After a clean rerun, record an empty section for each failed or drifted part that the cell no longer has."""
         ran = self._parts
         for section in last_runs(self._sections.started):
             cell, _, part = section.call.rpartition(", part ")

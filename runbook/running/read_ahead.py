@@ -12,12 +12,12 @@ from runbook.site import HostParameters
 
 
 def fetch_reads(hosts: Hosts, reads: Callable[[HostParameters], Iterable[object]]) -> None:
-    """Fetch the facts among the `reads` of each host, those of the steps there, and its note. Scripts are left out."""
+    """Prefetch each host's state file, the facts among its `reads`, and those that the steps among them need."""
     members = {member.name: member for member in hosts}
-    hosts.examine(lambda host: host.load([host_note.fact(), *_facts_of(reads(members[host.name]))]))
+    hosts.examine(lambda host: host.load([host_note.fact(), *_list_needed_facts(reads(members[host.name]))]))
 
 
-def _facts_of(reads: Iterable[object]) -> Iterator[Fact[object]]:
+def _list_needed_facts(reads: Iterable[object]) -> Iterator[Fact[object]]:
     for read in reads:
         if isinstance(read, Step):
             yield from read.needed_facts

@@ -16,7 +16,7 @@ PREFIX = "show_"
 
 
 def read_once(closed: ChapterRun, method: Callable[[Any], Any]) -> Any:
-    """Return what `method` returns for a new chapter of the same class and site as `closed`, in mode `verify`.
+    """Call `method` on a new chapter of the same class and site as `closed`, in mode `verify`. Return its result.
 
     That chapter has kept nothing from earlier readings, and its connections are closed afterwards. Its events reach no
     journal, even if another chapter is open. Raises what `examine_site` and `method` raise.

@@ -1,4 +1,4 @@
-"""What a range or an earlier attempt means for a chapter: sections that are skipped, and values that are kept."""
+"""Skip the sections that are out of range or already completed, and store values for a resumed rollout."""
 
 from __future__ import annotations
 
