@@ -87,7 +87,7 @@ def validate_arguments(notebook: Notebook, site: Site, given: Mapping[str, Any])
         kind(site).configure(**{name: value for name, value in {**notebook.defaults, **given}.items() if name in known})
 
 
-def _embedded_panel(site: Site, name: PanelName) -> Panel:
+def _create_embedded_panel(site: Site, name: PanelName) -> Panel:
     from runbook.pages.board.embedded import EmbeddedPanel  # a notebook in batch never loads the widgets
 
     return EmbeddedPanel(site, name)
@@ -98,5 +98,5 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from runbook.live.panels import LivePanels
 
-    LivePanels.create = _embedded_panel  # the chapters of the services may not import the pages
+    LivePanels.create = _create_embedded_panel  # the chapters of the services may not import the pages
     return getattr(importlib.import_module(MODULES[name]), name)

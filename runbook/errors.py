@@ -425,7 +425,7 @@ class StoreFull(BackupError):
 
 
 class WrongPath(RunbookError):
-    """What the user has named does not exist. Its exit status tells that from damage."""
+    """A path or name that the user gave does not exist. Its exit status differs from that for damage."""
 
 
 class NoSuchRecord(RecordError, WrongPath):

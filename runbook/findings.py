@@ -161,7 +161,7 @@ class ComparedFinding(Finding):
 
     @property
     def is_news(self) -> bool:
-        """Whether the last check has not reported it as it is now."""
+        """Whether the finding is new, worse, or no longer accepted since the last check."""
         return self.news in (News.NEW, News.WORSE, News.BACK)
 
     @property
@@ -181,9 +181,9 @@ def list_blamed(findings: Iterable[Finding], hosts: Container[str]) -> tuple[str
 
 
 def by_cause(findings: Iterable[FindingT]) -> list[list[FindingT]]:
-    """Group findings by severity and cause: problems, warnings, what is unknown, notes, then what is in order.
+    """Group findings by severity and cause: problems, warnings, unknowns, notes, then those that are ok.
 
-    A failed access that leads the findings stays first, because it limits what the others tell.
+    Leading findings of a failed access stay first, because the other findings may then be incomplete.
     """
     findings = list(findings)
     leading = list(takewhile(lambda finding: finding.id == NO_ACCESS_ID, findings))

@@ -76,16 +76,16 @@ def save(site: Site, only: Iterable[str] = (), *, pull: bool = True) -> Iterator
         if image.file.is_file() and file_sha256(image.file) == image.sha256:
             yield SavedImage(name, image, image.sha256, unchanged=True)
             continue
-        client = client or _connect()
+        client = client or _connect_to_docker()
         columns = TextColumn("{task.description}"), BarColumn(), DownloadColumn(), TransferSpeedColumn()
-        with _named_errors(image.tag), Progress(*columns, console=Console(stderr=True)) as progress:
+        with _translate_errors(image.tag), Progress(*columns, console=Console(stderr=True)) as progress:
             if pull:
-                _pull(client, image.tag, progress)
-            sha256 = _write(client, image, progress)
+                _pull_image(client, image.tag, progress)
+            sha256 = _write_archive(client, image, progress)
         yield SavedImage(name, image, sha256, unchanged=False)
 
 
-def _connect() -> docker.DockerClient:
+def _connect_to_docker() -> docker.DockerClient:
     """Return a client for Docker on this machine, or at DOCKER_HOST."""
     try:
         return docker.from_env(timeout=TIMEOUT)
@@ -97,7 +97,7 @@ def _connect() -> docker.DockerClient:
 
 
 @contextmanager
-def _named_errors(tag: str) -> Iterator[None]:
+def _translate_errors(tag: str) -> Iterator[None]:
     """Raise ImageUnavailable for errors of Docker and of the disk."""
     try:
         yield
@@ -121,8 +121,8 @@ def _named_errors(tag: str) -> Iterator[None]:
         ) from error
 
 
-def _pull(client: docker.DockerClient, tag: str, progress: Progress) -> None:
-    """Pull an image; the progress is that of its layers."""
+def _pull_image(client: docker.DockerClient, tag: str, progress: Progress) -> None:
+    """Pull an image into the local Docker, and show the download of its layers in `progress`."""
     task = progress.add_task(f"pull {tag}", total=None)
     layers: dict[str, tuple[int, int]] = {}
     for event in client.api.pull(tag, stream=True, decode=True):
@@ -135,7 +135,7 @@ def _pull(client: docker.DockerClient, tag: str, progress: Progress) -> None:
             progress.update(task, completed=done, total=total)
 
 
-def _write(client: docker.DockerClient, image: ImageParameters, progress: Progress) -> str:
+def _write_archive(client: docker.DockerClient, image: ImageParameters, progress: Progress) -> str:
     """Save an image as an archive and return its SHA-256. An existing archive is replaced only by a complete one."""
     size = client.images.get(image.tag).attrs["Size"]
     task = progress.add_task(f"save {image.file.name}", total=size)

@@ -147,7 +147,11 @@ def describe(event: Mapping[str, Any]) -> str:
 
     The line is that of the first difference in the step's file.
     """
-    return f"{event['host']}: {_without_host(event)}" if event["event"] == "step" else _without_host(event)
+    return (
+        f"{event['host']}: {_describe_without_host(event)}"
+        if event["event"] == "step"
+        else _describe_without_host(event)
+    )
 
 
 def describe_all(events: Iterable[Mapping[str, Any]], hosts: Sequence[str] = ()) -> list[str]:
@@ -159,7 +163,7 @@ def describe_all(events: Iterable[Mapping[str, Any]], hosts: Sequence[str] = ())
     groups: dict[str, list[str]] = {}
     for event in events:
         unreachable = event.get("status") == Status.UNREACHABLE and event.get("summary")
-        group = groups.setdefault(unreachable or _without_host(event), [])
+        group = groups.setdefault(unreachable or _describe_without_host(event), [])
         if event["event"] == "step":
             group.append(event["host"])
     return [f"{', '.join(in_order(names, hosts))}: {text}" if names else text for text, names in groups.items()]
@@ -171,7 +175,7 @@ def in_order(names: Iterable[str], order: Sequence[str]) -> list[str]:
     return sorted(dict.fromkeys(names), key=lambda name: positions.get(name, len(positions)))
 
 
-def _without_host(event: Mapping[str, Any]) -> str:
+def _describe_without_host(event: Mapping[str, Any]) -> str:
     if event["event"] == "check":
         return f"{event['name']}: {event['evidence']}"
     line = first_line(event.get("diff", ""))

@@ -52,7 +52,7 @@ def keep_all() -> None:
     thread.schedule(_publisher.install)
     _keep_main_pipe(thread)
     atexit.register(thread.schedule, _publisher.release)
-    atexit.register(_end_requests, kernel.control_thread)
+    atexit.register(_stop_control_thread, kernel.control_thread)
 
 
 def _keep_main_pipe(thread: Any) -> None:
@@ -71,7 +71,7 @@ class _NeverEnded:
         return True
 
 
-def _end_requests(thread: Any) -> None:
+def _stop_control_thread(thread: Any) -> None:
     """Stop the control thread, which answers requests such as shutdown, before ipykernel ends its output thread.
 
     The control thread flushes output after each request. If ipykernel 7 ends the output thread meanwhile, the
@@ -148,21 +148,21 @@ class Publisher:
 
     def send(self, frames: Sequence[bytes], *flags: Any, **options: Any) -> None:
         """Send a message, in order. Text printed within `PAUSE` seconds is joined into one message."""
-        message = self._parsed(frames)
+        message = self._parse_frames(frames)
         if message is not None and self.listener is not None and message.kind in _OF_CELLS:
             request = self._session.unpack(message.parent).get("msg_id", "")
             self.listener(message.kind, request, self._session.unpack(message.content))
         if message is None or message.kind != "stream":
             self.release()
-            self._deliver(frames, options, message)
+            self._send_or_keep(frames, options, message)
             return
         if self._held and (self._held[-1].topic, self._held[-1].parent) != (message.topic, message.parent):
             self.release()
         if self._pausing:
             self._held.append(message)
             return
-        self._deliver(frames, options, message)
-        self._pause()
+        self._send_or_keep(frames, options, message)
+        self._start_collecting()
 
     def await_thread(self) -> None:
         """Wait until the output thread has handled the messages so far. A stalled reader holds it for `PATIENCE`."""
@@ -178,41 +178,43 @@ class Publisher:
         last = held[-1]
         texts = (self._session.unpack(message.content)["text"] for message in held)
         last.content = self._session.pack({**self._session.unpack(last.content), "text": "".join(texts)})
-        self._deliver(self._frames(last), {}, last, count=len(held))
+        self._send_or_keep(self._build_signed_frames(last), {}, last, count=len(held))
 
-    def _pause(self) -> None:
+    def _start_collecting(self) -> None:
+        """Collect printed text for `PAUSE` seconds, then send it. Repeat while further text arrives."""
+
         def over() -> None:
             self._pausing = False
             if self._held:
                 self.release()
-                self._pause()
+                self._start_collecting()
 
         self._pausing = True
         self._thread.io_loop.call_later(PAUSE, over)
 
-    def _parsed(self, frames: Sequence[bytes]) -> Message | None:
+    def _parse_frames(self, frames: Sequence[bytes]) -> Message | None:
         if DELIMITER not in frames:
             return None
         at = list(frames).index(DELIMITER)
         header, parent, metadata, content = frames[at + 2 : at + 6]  # after the signature
         return Message(self._session.unpack(header)["msg_type"], list(frames[:at]), header, parent, metadata, content)
 
-    def _frames(self, message: Message) -> list[bytes]:
+    def _build_signed_frames(self, message: Message) -> list[bytes]:
         parts = [message.header, message.parent, message.metadata, message.content]
         return [*message.topic, DELIMITER, self._session.sign(parts), *parts]
 
-    def _deliver(
+    def _send_or_keep(
         self, frames: Sequence[bytes], options: dict[str, Any], message: Message | None, count: int = 1
     ) -> None:
         """Send a message made of `count` printed texts. If the reader is stalled, keep it or count it as lost."""
         import zmq
 
-        if not self._stalled or self._resumed():
+        if not self._stalled or self._try_to_resume():
             try:
                 self._send(frames, **options)
             except zmq.Again:
                 self._stalled = True
-                self._thread.io_loop.call_later(RETRY, self._retry)
+                self._thread.io_loop.call_later(RETRY, self._retry_while_stalled)
             else:
                 return
         if message is None or (message.kind not in OUTPUT and len(self._kept) < KEPT):
@@ -223,17 +225,17 @@ class Publisher:
         self._messages, self._bytes = self._messages + count, self._bytes + size
         self._unreported = (self._unreported[0] + count, self._unreported[1] + size)
 
-    def _retry(self) -> None:
-        if self._stalled and not self._resumed():
-            self._thread.io_loop.call_later(RETRY, self._retry)
+    def _retry_while_stalled(self) -> None:
+        if self._stalled and not self._try_to_resume():
+            self._thread.io_loop.call_later(RETRY, self._retry_while_stalled)
 
-    def _resumed(self) -> bool:
-        """Try to send the notice of lost output and the kept messages. Return whether the reader accepts them all."""
+    def _try_to_resume(self) -> bool:
+        """Send the notice of lost output and the kept messages. If all are accepted, end the stall and return True."""
         import zmq
 
         try:
             if self._last_cut is not None:
-                self._send(self._notice(self._last_cut), zmq.NOBLOCK)
+                self._send(self._build_loss_notice(self._last_cut), zmq.NOBLOCK)
                 self._last_cut, self._messages, self._bytes = None, 0, 0
             while self._kept:
                 frames, options = self._kept[0]
@@ -246,8 +248,8 @@ class Publisher:
             self.report()
         return True
 
-    def _notice(self, cut: Message) -> list[bytes]:
-        """Return a line on standard error for the cell whose output was lost."""
+    def _build_loss_notice(self, cut: Message) -> list[bytes]:
+        """Return the frames of a stderr message that reports the lost output in the cell of `cut`."""
         text = (
             f"runbook: {self._messages} messages ({self._bytes} bytes) of output were cut here: the reader of this "
             f"kernel's output read nothing for {PATIENCE:.0f} s\n"

@@ -88,7 +88,7 @@ def given(variable: str, value: str | None) -> Iterator[None]:
 
 
 def environment() -> dict[str, str]:
-    """Return the environment with the options that are `given`: for this process and for its kernels."""
+    """Return a copy of the environment, with the variables that options override through `given`."""
     return {**os.environ, **dict(_given.get())}
 
 
