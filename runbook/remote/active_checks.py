@@ -1,4 +1,4 @@
-"""What tests and drills write. It is no change of the desired state, but a plan lists it, and so does its apply.
+"""Record the temporary writes of tests and drills. They change no desired state, but plan and apply list them.
 
 canary = ActiveCheck("marathon", "/canary", "temporary app /canary")
 canary.foresee(mode)  # where the chapter decides that an apply runs the test
@@ -29,7 +29,7 @@ class ActiveCheck:
     def foresee(self, mode: Mode) -> None:
         """In plan mode, record that the apply may run this test. Do nothing in other modes."""
         if mode is Mode.PLAN:
-            self._record(WriteState.PLANNED)
+            self._emit_state(WriteState.PLANNED)
 
     @contextmanager
     def writing(self) -> Iterator[None]:
@@ -40,11 +40,11 @@ class ActiveCheck:
 
     def begin(self) -> None:
         """Record that the write is about to be sent. Raises RecordError; it must not be sent then."""
-        self._record(WriteState.BEGUN)
+        self._emit_state(WriteState.BEGUN)
 
     def confirm(self) -> None:
         """Record that the write is known to have been made."""
-        self._record(WriteState.DONE)
+        self._emit_state(WriteState.DONE)
 
-    def _record(self, state: WriteState) -> None:
+    def _emit_state(self, state: WriteState) -> None:
         emit(event=EVENT, service=self.service, subject=self.subject, text=self.text, state=state.value)

@@ -1,4 +1,4 @@
-"""The last thing that happens before any change."""
+"""Announce a change just before it is made, so that the lock is checked and the journal records it."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ def with_first_pass(call: Callable[[], Result], store: AnswerStore, before_secon
     cache.used.clear()
     with events.HeldEvents(_PASSING) as _held:
         try:
-            return _on_kept_facts(call)
+            return _call_with_cached_facts(call)
         except FreshFactsNeeded:
             _held.drop()
         finally:
@@ -55,7 +55,7 @@ def with_first_pass(call: Callable[[], Result], store: AnswerStore, before_secon
     return call()
 
 
-def _on_kept_facts(call: Callable[[], Result]) -> Result:
+def _call_with_cached_facts(call: Callable[[], Result]) -> Result:
     try:
         with cache.consulted():
             return call()

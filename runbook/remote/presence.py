@@ -40,13 +40,13 @@ def presence_of(error: BaseException) -> Presence:
     """
     if failed_tunnel(error) is not None:
         return Presence.UNKNOWN
-    refused = any(isinstance(cause, ConnectionRefusedError) for cause in _causes(error))
+    refused = any(isinstance(cause, ConnectionRefusedError) for cause in _walk_causes(error))
     return Presence.ABSENT if refused else Presence.UNKNOWN
 
 
 def failed_tunnel(error: BaseException) -> TunnelFailed | None:
     """Return the failure of a tunnel that is, or caused, `error`; None if there is none."""
-    return next((cause for cause in _causes(error) if isinstance(cause, TunnelFailed)), None)
+    return next((cause for cause in _walk_causes(error) if isinstance(cause, TunnelFailed)), None)
 
 
 def cause_of(error: BaseException) -> BaseException | None:
@@ -62,7 +62,7 @@ def cause_of(error: BaseException) -> BaseException | None:
     return None if isinstance(context, RunbookError) else context
 
 
-def _causes(error: BaseException) -> Iterator[BaseException]:
+def _walk_causes(error: BaseException) -> Iterator[BaseException]:
     """Yield an error and those behind it. urllib3 keeps the cause in `reason`, and requests in the arguments."""
     seen: set[int] = set()
     left: list[object] = [error]

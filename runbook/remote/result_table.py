@@ -78,7 +78,7 @@ class ResultTable:
         folds = []
         if further := changes[MOST:]:
             title = f"{plural(len(further), 'more step')}: {first(further, 3)}"
-            folds.append(Fold(self._word_of(kinds[further[0]]), title, list(map(self._build_row, further))))
+            folds.append(Fold(self._name_status(kinds[further[0]]), title, list(map(self._build_row, further))))
         in_order = select(Status.OK)
         valued = [label for label in in_order if any(result.values for result in self._by_step[label])]
         if not rows and len(valued) <= FEW:
@@ -109,7 +109,7 @@ class ResultTable:
             verdict = "nothing differs" if counts else "nothing to do"
         return f"{self._name or 'steps'} ({self._mode.value}): {verdict}"
 
-    def _word_of(self, status: Status) -> str:
+    def _name_status(self, status: Status) -> str:
         if status is Status.WOULD_CHANGE and self._mode is Mode.VERIFY:
             return "drift"
         return status.value
@@ -128,7 +128,7 @@ class ResultTable:
 
     def _list_variants(self, status: Status, texts: Sequence[tuple[str, ChangeText]]) -> list[Variant]:
         """Return the `TEXTS` most common variants, and one that names the other hosts."""
-        word = self._word_of(status)
+        word = self._name_status(status)
         groups = group_hosts(texts, self._addresses)
         commonest = sorted(groups, key=lambda text: -len(groups[text]))
         is_whole = status is Status.FAILED
@@ -155,7 +155,7 @@ class ResultTable:
         if not labels:
             return []
         hosts = self._name_hosts(result.host for label in labels for result in self._by_step[label])
-        variant = Variant(self._word_of(Status.WOULD_CHANGE), hosts, first(labels, MOST))
+        variant = Variant(self._name_status(Status.WOULD_CHANGE), hosts, first(labels, MOST))
         return [StepRow("may change after an earlier step", (variant,))]
 
     def _list_skipped(self, labels: Iterable[str]) -> list[StepRow]:

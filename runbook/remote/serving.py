@@ -69,6 +69,7 @@ def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
     with Hosts.of(site) as hosts:
 
         def ask_one(host: HostParameters) -> tuple[str, Serving]:
+            """Send `srvr` to one member from its own host. Return the host's name, and whether it serves."""
             zookeeper = site.on(host).zookeeper
             is_new = f"config={quote(zookeeper.conf_dir)}/zoo.cfg data={quote(zookeeper.data_dir)}\n{_IS_NEW}"
             output = hosts.only(host.name).run(script(host.address, port) + is_new, DEADLINE)[host.name]
@@ -82,7 +83,7 @@ def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
 
 
 def judge(facts: HostFacts, port: int, output: Output) -> Serving:
-    """Return what the output of `script` shows about the member of a host, and if it is empty, its sockets."""
+    """Return whether a member serves, from the output of `script`. If that is empty, read the host's sockets."""
     host = facts.name
     if not output.ok:
         hint = output.error.hint if output.error else None

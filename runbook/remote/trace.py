@@ -52,7 +52,7 @@ def forward_to(receive: Callable[[str], None] | None) -> None:
 
 
 def is_on() -> bool:
-    """Return whether anyone takes the lines. The variable counts at once, also if a cell has just set it."""
+    """Return whether tracing is on. Also add or remove the printing handler, as RUNBOOK_TRACE is set now."""
     is_wanted = os.environ.get(VARIABLE, "").lower() not in ("", "0", "false", "no")
     with _switching:
         if is_wanted and _printer not in logger.handlers:
@@ -118,6 +118,7 @@ def reporting_waits() -> Iterator[None]:
     ended = threading.Event()
 
     def report() -> None:
+        """Until the block ends, emit one progress event for each wait that has become slow."""
         reported: list[tuple[str, str]] = []
         while not ended.wait(SLOW / 2):
             slow = [exchange for exchange in list(_open_spans.values()) if exchange.seconds >= SLOW]

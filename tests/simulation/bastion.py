@@ -57,7 +57,7 @@ def _take_lock(site: Site) -> None:
 
 def install(patch: pytest.MonkeyPatch) -> None:
     """Extend the seams, which must be in place."""
-    directly, request, open_record = routes._directly, Endpoint.request, Recording.open
+    directly, request, open_record = routes._connect_directly, Endpoint.request, Recording.open
 
     def in_own_network(address: str, port: int, timeout: float) -> socket.socket:
         require(not _is_behind(), "route", f"{address}:{port} is looked for in the operator's own network")
@@ -75,7 +75,7 @@ def install(patch: pytest.MonkeyPatch) -> None:
             _take_lock(site)
         return open_record(site, *arguments, **options)
 
-    patch.setattr(routes, "_directly", in_own_network)
+    patch.setattr(routes, "_connect_directly", in_own_network)
     patch.setattr(Tunnel, "open", _forward)
     patch.setattr(Endpoint, "request", routed)
     patch.setattr(Recording, "open", locked)
@@ -86,15 +86,15 @@ def install(patch: pytest.MonkeyPatch) -> None:
 
 
 def falls_back(patch: pytest.MonkeyPatch) -> None:
-    through_ssh = routes._through_ssh
+    through_ssh = routes._connect_through_ssh
 
     def any_route(host: Any, sites: Any, address: str, port: int, timeout: float) -> socket.socket:
         try:
             return through_ssh(host, sites, address, port, timeout)
         except ForwardingForbidden:
-            return routes._directly(address, port, timeout)
+            return routes._connect_directly(address, port, timeout)
 
-    patch.setattr(routes, "_through_ssh", any_route)
+    patch.setattr(routes, "_connect_through_ssh", any_route)
 
 
 def out_of_reach_is_down(patch: pytest.MonkeyPatch) -> None:

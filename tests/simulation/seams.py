@@ -294,7 +294,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(concurrency, "ThreadPoolExecutor", _OneThread)
         patch.setattr(SshSession, "execute", _execute)
         patch.setattr(silence, "_read_all", lambda: outages.list_silences(World.process.cluster))
-        patch.setattr(ScriptRunner, "_execute", _telling_the_steps(ScriptRunner._execute))
+        patch.setattr(ScriptRunner, "_execute_pieces", _telling_the_steps(ScriptRunner._execute_pieces))
         patch.setattr(fetching, "script_of", _script_of)
         patch.setattr(fetching, "_convert_frame", lambda frame: frame)
         patch.setattr(FactBatch, "answers", lambda batch, frame: frame.answers)

@@ -1,4 +1,4 @@
-"""Marks by which the apply of a plan recognises the files that the plan saw."""
+"""Compute *marks*: hashes of file states, by which the apply of a plan detects edits since that plan."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) 
         return {}
     paths = step.touches | step.activates
     facts = [fact for fact in step.needed_facts if isinstance(fact, FileText | PathStatus) and fact.path in paths]
-    return {**_of_daemon(step, host), **_marks(host, facts, contents)}
+    return {**_read_daemon_marks(step, host), **_compute_marks(host, facts, contents)}
 
 
-def _of_daemon(step: Step, host: HostFacts) -> FileMarks:
-    """Return the marks of the files that a restart activates, with their list: a new file has no mark to compare."""
+def _read_daemon_marks(step: Step, host: HostFacts) -> FileMarks:
+    """Return the marks of the files that a restart would load, and their list, which reveals added files."""
     daemon = as_daemon(step)
     try:
         paths = daemon.files_at_restart(host) if daemon else ()
@@ -31,12 +31,14 @@ def _of_daemon(step: Step, host: HostFacts) -> FileMarks:
         return {}
     if not paths:
         return {}
-    marks = read_marks(host, _with_entries(host, _with_entries(host, paths)))  # a flag may be a directory of values
+    marks = read_marks(
+        host, _expand_directories(host, _expand_directories(host, paths))
+    )  # a flag may be a directory of values
     existing = {path: mark for path, mark in marks.items() if mark != ["absent"]}
     return {**existing, f"{LISTING}{step.label}": list(existing)}
 
 
-def _with_entries(host: HostFacts, paths: Iterable[str]) -> set[str]:
+def _expand_directories(host: HostFacts, paths: Iterable[str]) -> set[str]:
     """Return the paths, and those of the entries of the directories among them."""
     statuses = [PathStatus(path) for path in paths]
     host.load(statuses)
@@ -51,11 +53,11 @@ def read_marks(host: HostFacts, paths: Iterable[str]) -> FileMarks:
     """Fetch the marks of files in one execution. Directories and unknown files are left out."""
     facts = [PathStatus(path) for path in sorted(paths) if path.startswith("/")]
     host.load(facts)
-    return _marks(host, facts, contents=False)
+    return _compute_marks(host, facts, contents=False)
 
 
-def _marks(host: HostFacts, facts: Iterable[FileText | PathStatus], contents: bool) -> FileMarks:
-    """One mark has the time of a file. Another has its content, unless a secret could be guessed from that hash."""
+def _compute_marks(host: HostFacts, facts: Iterable[FileText | PathStatus], contents: bool) -> FileMarks:
+    """Return for each file a hash with its time and, with `contents`, one of its content unless it has a secret."""
     marks: dict[str, list[str]] = {}
     for fact in facts:
         match host[fact]:

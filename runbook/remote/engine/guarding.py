@@ -111,7 +111,7 @@ class CallGuards:
         return max((rules.patience for rules in self.rules.values()), default=0.0)
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        """Return the hosts in the order that the daemons need. Of several, ZooKeeper has the last word."""
+        """Return the hosts in the order that the daemons need. With several daemons, ZooKeeper's order wins."""
         for role in sorted(self.rules):
             others = [host for host in hosts if role not in host.roles]
             hosts = [*others, *self.rules[role].order([host for host in hosts if role in host.roles])]
@@ -123,13 +123,13 @@ class CallGuards:
 
     def is_well(self, host: HostParameters) -> CheckOutcome:
         """Check that the next host may follow this one."""
-        return self._for_all(host, lambda rules: rules.is_well(host))
+        return self._check_each_daemon(host, lambda rules: rules.is_well(host))
 
     def works(self, host: HostParameters) -> CheckOutcome:
         """Check that these daemons work on a host."""
-        return self._for_all(host, lambda rules: rules.works(host))
+        return self._check_each_daemon(host, lambda rules: rules.works(host))
 
-    def _for_all(self, host: HostParameters, check: Callable[[DaemonRules], CheckOutcome]) -> CheckOutcome:
+    def _check_each_daemon(self, host: HostParameters, check: Callable[[DaemonRules], CheckOutcome]) -> CheckOutcome:
         outcome = CheckOutcome(True, f"{host.name} has none of the daemons")
         for role in sorted(self.rules.keys() & set(host.roles)):
             if not (outcome := check(self.rules[role])).holds:

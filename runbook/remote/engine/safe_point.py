@@ -43,7 +43,7 @@ class Interruption:
         return self.is_noted
 
     def note(self) -> bool:
-        """Let the call begin nothing more. Return whether it is safe to raise KeyboardInterrupt at this moment."""
+        """Mark the call as interrupted, unless it is a cleanup. Return whether KeyboardInterrupt may be raised now."""
         self.is_noted = not self.is_cleanup  # Python discards the exception if it is raised in a finalizer
         return not (self.is_deferred or self.is_cleanup)
 
@@ -78,6 +78,7 @@ def interruptible(is_stopping: Callable[[], bool] = lambda: False) -> Iterator[I
     signals = 0
 
     def handle(number: int, frame: FrameType | None) -> None:
+        """Raise KeyboardInterrupt if that is safe. Otherwise defer the first SIGINT, and abort on the second."""
         nonlocal signals
         signals += 1
         if interruption.note():

@@ -46,7 +46,7 @@ class ScriptRunner:
         """
         while True:
             try:
-                return self._execute(pieces, exclusive)
+                return self._execute_pieces(pieces, exclusive)
             except (ConnectionLost, DeadlinePassed) as broken:
                 self.count_retry_or_raise(broken)
 
@@ -57,7 +57,7 @@ class ScriptRunner:
         """
         sent = [script for run in runs for script in run.record_sending(self.session.name, pieces)]
         try:
-            transcript = self._execute(pieces, exclusive=True)
+            transcript = self._execute_pieces(pieces, exclusive=True)
         except (ShellBroken, ConnectionLost, DeadlinePassed) as broken:
             _record_outputs(sent, broken.transcript)
             raise
@@ -104,7 +104,7 @@ class ScriptRunner:
         _, _, index = key.partition("-")
         return self.progress.steps[int(index)].label
 
-    def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
+    def _execute_pieces(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         """Run pieces in one execution, with RUNBOOK_BACKUP set, and report each change as progress when it begins."""
         ended = 0
 

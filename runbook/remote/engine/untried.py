@@ -1,4 +1,4 @@
-"""Take back the files whose restart did not follow, so that no crash or boot starts a daemon with them."""
+"""Roll back *untried* files, whose restart did not follow, so that no crash or boot starts a daemon with them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class _Setback(Note):
 
 
 def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> None:
-    """Put back the files of the daemons that have not loaded them, and note the outcome. Raises RecordError.
+    """Restore the files that were written but not loaded by their daemons, and emit notes. Raises RecordError.
 
     `runs` has one without steps for each host. Silent hosts come last, and are awaited for some minutes.
     """
@@ -40,7 +40,8 @@ def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> Non
     setbacks: dict[str, list[Note]] = {}
 
     def attempt() -> list[str]:
-        outcomes = run_concurrently(lambda run: list(_on_host(run, undo, approval)), pending, workers=OPENING)
+        """Roll back on all `pending` hosts. Keep the unreachable ones in `pending`, and return their names."""
+        outcomes = run_concurrently(lambda run: list(_roll_back_host(run, undo, approval)), pending, workers=OPENING)
         final = {}
         for run, notes in zip(pending, outcomes, strict=True):
             setbacks[run.host] = [note for note in notes if isinstance(note, _Setback)]
@@ -63,13 +64,14 @@ def _emit_grouped(notes_by_host: Mapping[str, Sequence[Note]]) -> None:
         emit_note(Note(f"{first(names, 20)}: {note}", note.level))
 
 
-def _on_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
+def _roll_back_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
+    """Roll back the untried files of each daemon on a host. Yield notes on what was restored, and what stays."""
     for daemon in undo.daemons(run.host).values():
-        writes = _waiting_for(daemon, run, undo)
+        writes = _select_untried_writes(daemon, run, undo)
         if not writes:
             continue
         try:
-            yield from _of_daemon(daemon, writes, run, undo, approval)
+            yield from _roll_back_daemon_files(daemon, writes, run, undo, approval)
         except RecordError:
             raise
         except RunbookError as error:
@@ -82,8 +84,8 @@ def _on_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
             yield Note.warning(f"{restart.label} was not restarted: {_STAYS} {first(paths, 6)}")
 
 
-def _waiting_for(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[UnprovedWrite]:
-    """Return the writes for a daemon, except those with which another one has been restarted."""
+def _select_untried_writes(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[UnprovedWrite]:
+    """Return a daemon's unconfirmed writes, except those with which another daemon was already restarted."""
     state = undo[run.host]
     others = (restart.former for restart in state.restarts if restart.has_begun and restart.label != daemon.label)
     in_use = state.read_by(*others)
@@ -96,9 +98,10 @@ def _waiting_for(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[Unpro
     return [write for write in writes if write not in in_use]
 
 
-def _of_daemon(
+def _roll_back_daemon_files(
     daemon: Restartable, writes: Sequence[UnprovedWrite], run: HostRun, undo: UndoLog, approval: Approval
 ) -> Iterator[Note]:
+    """Restore the files that a running daemon has not loaded, update the host's state file, and yield notes."""
     facts = run.read_for(daemon)
     now, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
     is_restarting = restart and restart.has_begun and not restart.is_foreign_to(run.record)
@@ -106,7 +109,7 @@ def _of_daemon(
         return  # a first installation, or a restart that may still happen
     loaded = read_loaded(undo[run.host], daemon.label, now, facts)
     writes = [write for write in writes if write not in loaded]
-    steps = way_back(undo[run.host], writes, partial(_oldest, daemon, now, facts), run.record)
+    steps = way_back(undo[run.host], writes, partial(_build_oldest_rollback_step, daemon, now, facts), run.record)
     if not steps:
         return
     emit(event="rollback", host=run.host)
@@ -125,8 +128,10 @@ def _of_daemon(
     undo.save(run.host, undo[run.host].without(settled))
 
 
-def _oldest(daemon: Restartable, now: DaemonReading, facts: HostFacts, file: KeptFile) -> FormerFile:
-    """Return the way back from the first write of a file. A drift that the writes have removed does not return."""
+def _build_oldest_rollback_step(
+    daemon: Restartable, now: DaemonReading, facts: HostFacts, file: KeptFile
+) -> FormerFile:
+    """Return the step that undoes the first write of a file, without restoring drift that the writes repaired."""
     if file.drift is None:
         return FormerFile(file, in_force_at=now.started or math.inf)
     is_repaired = not set(file.drift) <= daemon.drift_in(facts, file.path).keys()

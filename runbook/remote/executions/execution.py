@@ -117,7 +117,7 @@ class ExecutionLog:
     _by_step: dict[tuple[str, str], list[Execution]] = field(default_factory=dict, repr=False)
 
     def add(self, event: Mapping[str, Any]) -> None:
-        """Add an event of an execution."""
+        """Append the execution that an event begins, or store the result of the one that it ends."""
         of_step = self._by_step.setdefault((event["host"], event["step"]), [])
         if event["event"] != RETURNED:
             execution = Execution(event["host"], event["step"], event["text"], key=event["script"])
@@ -136,7 +136,7 @@ class ExecutionLog:
                 return
 
     def claim(self, host: str, step: str) -> tuple[Execution, ...]:
-        """Return the executions of a step since its last result."""
+        """Return the executions of a step since its last result, and remove them from `unclaimed`."""
         return tuple(self._by_step.pop((host, step), ()))
 
     @property

@@ -40,6 +40,7 @@ def is_called_by_operator(through: Collection[CodeType]) -> bool:
 
 
 def _has_package_code(innermost: FrameType, through: Collection[CodeType]) -> bool:
+    """Return whether the stack from `innermost` up to the cell has code of this package other than `through`."""
     for frame, _ in traceback.walk_stack(innermost):
         module = frame.f_globals.get("__name__", "")
         if module == "__main__" and frame.f_code.co_name == "<module>":  # below a cell, there is only the kernel
@@ -62,7 +63,7 @@ def hosts_named(site: Site, names: str | Iterable[str]) -> list[str]:
 def announce(script: str, hosts: list[str]) -> None:
     """Note a command that is about to run, and forget the facts that it may outdate. Raises RecordError."""
     require_fresh_facts()
-    text = f"a command of the operator may have changed {first(hosts, 20)}: {_named(script)}"
+    text = f"a command of the operator may have changed {first(hosts, 20)}: {_abridge_script(script)}"
     emit(**Note.warning(text).event(), own_command=True)
 
 
@@ -81,9 +82,9 @@ def answers(script: str, outputs: Mapping[str, tuple[int | None, str]]) -> Table
     ]
     frame = pd.DataFrame(rows, columns=["hosts", "status", "output"])
     frame["exit code"] = pd.array([status for status, _ in hosts], dtype="Int64")  # programs compare `status` with "0"
-    return Table(frame, _named(script), literal=("output",), hidden=("exit code",))
+    return Table(frame, _abridge_script(script), literal=("output",), hidden=("exit code",))
 
 
-def _named(script: str) -> str:
+def _abridge_script(script: str) -> str:
     line = "; ".join(filter(None, map(str.strip, script_text.shown(script).splitlines())))
     return line if len(line) <= NAMED else f"{line[:NAMED]}…"

@@ -27,20 +27,20 @@ class NewExecution(Execution):
         self.status, self.output = status, script_text.shown_output(output)
         if status is not None:
             self.stage = ExecutionStage.ENDED
-        self._emit(RETURNED, status=status, output=self.output)
+        self._emit_event(RETURNED, status=status, output=self.output)
 
     def end_unrun(self, reason: str = "") -> None:
         """Record that it is known not to have run: an earlier script has failed, or there was no connection."""
         self.stage, self.output = ExecutionStage.NOT_RUN, script_text.shown_output(reason)
-        self._emit(RETURNED, status=None, output=self.output, ran=False)
+        self._emit_event(RETURNED, status=None, output=self.output, ran=False)
 
     def record(self) -> Self:
         """Record its text, and return it."""
         kind = PLANNED if self.stage is ExecutionStage.PLANNED else SENT
-        self._emit(kind, text=self.text, language=self.language.value)
+        self._emit_event(kind, text=self.text, language=self.language.value)
         return self
 
-    def _emit(self, kind: str, **fields: object) -> None:
+    def _emit_event(self, kind: str, **fields: object) -> None:
         emit(event=kind, host=self.host, step=self.step, script=self.key, **fields)
 
 
@@ -85,7 +85,7 @@ def requesting(service: str, line: str, body: Any = None, *, has_data: bool = Fa
     """
     lines = [mask(line)]
     if body is not None:
-        lines.append(json.dumps(_without_texts(mask_data(body)), ensure_ascii=False, indent=1))
+        lines.append(json.dumps(_mask_free_text(mask_data(body)), ensure_ascii=False, indent=1))
     if has_data:
         lines.append(script_text.CONTENT)
     step = _collecting.get() or StepRequests(service, "")
@@ -98,12 +98,12 @@ _NAMING = frozenset({"id", "ids", "hostname", "ip", "image", "name", "role", "ty
 """The fields of Marathon's and Mesos' requests that name what is changed."""
 
 
-def _without_texts(data: Any, key: str = "") -> Any:
-    """Return JSON data with its names and numbers only. A command or a URI of an app may hold any secret."""
+def _mask_free_text(data: Any, key: str = "") -> Any:
+    """Return JSON data with all strings masked, except `_NAMING` fields. A command or URI may hold any secret."""
     if isinstance(data, dict):
-        return {name: _without_texts(value, name) for name, value in data.items()}
+        return {name: _mask_free_text(value, name) for name, value in data.items()}
     if isinstance(data, list | tuple):
-        return [_without_texts(item, key) for item in data]
+        return [_mask_free_text(item, key) for item in data]
     if isinstance(data, str) and key not in _NAMING:
         return script_text.CONTENT
     return data

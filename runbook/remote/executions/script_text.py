@@ -39,7 +39,7 @@ def shown_output(output: str) -> str:
     """Return what a script printed, without hashes, Base64 and secrets. Of a long text, the middle is left out."""
     if not (output := output.strip("\n")):
         return ""
-    return shorten_output(_BASE64.sub(_unless_digest, _SHA256.sub(HASH, mask(output))))
+    return shorten_output(_BASE64.sub(_mask_unless_digest, _SHA256.sub(HASH, mask(output))))
 
 
 def shorten_output(text: str) -> str:
@@ -49,5 +49,5 @@ def shorten_output(text: str) -> str:
     return f"{text[:KEPT]}\n‹{len(text) - 2 * KEPT:,} characters left out›\n{text[-KEPT:]}"
 
 
-def _unless_digest(match: re.Match[str]) -> str:
+def _mask_unless_digest(match: re.Match[str]) -> str:
     return match[0] if match.string.endswith("sha256:", 0, match.start()) else CONTENT

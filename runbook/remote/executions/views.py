@@ -80,7 +80,7 @@ def lines(executions: Iterable[Execution], *, whole: bool, with_steps: bool = Fa
 def folded(executions: Iterable[Execution], *, with_steps: bool = False) -> Markup:
     """Return each script as its main lines, which open to show the outputs and the whole text."""
     scripts = shared(executions)
-    html = Markup().join(_fold(script, with_steps) for script in scripts[:MOST])
+    html = Markup().join(_render_script_fold(script, with_steps) for script in scripts[:MOST])
     if len(scripts) > MOST:
         html += Markup("<p>and {:,} more, which <code>runbook record show --scripts</code> lists</p>").format(
             len(scripts) - MOST
@@ -106,7 +106,8 @@ def for_notebook(executions: Sequence[Execution]) -> Markup:
     )
 
 
-def _fold(script: SharedScript, with_steps: bool) -> Markup:
+def _render_script_fold(script: SharedScript, with_steps: bool) -> Markup:
+    """Return a `<details>` element: a script's results and main lines, opening to its outputs and full text."""
     execution, main = script.execution, script.execution.main_lines
     step = f"{execution.step}: " if with_steps and execution.step else ""
     summary = Markup("{}<small>{}</small>").format(step, script.verdicts)
@@ -117,10 +118,10 @@ def _fold(script: SharedScript, with_steps: bool) -> Markup:
         if output:
             body += _PRE.format(output)
     if script.has_more_lines:
-        text = Markup("\n").join(_line(line, main) for line in execution.text.splitlines())
+        text = Markup("\n").join(_highlight_main_line(line, main) for line in execution.text.splitlines())
         body += Markup('<p style="margin:.2em 1em">the whole {}:</p>').format(execution.language) + _PRE.format(text)
     return Markup("<details><summary>{}</summary>{}</details>").format(summary, body)
 
 
-def _line(line: str, main: Sequence[str]) -> Markup:
+def _highlight_main_line(line: str, main: Sequence[str]) -> Markup:
     return Markup("<mark>{}</mark>").format(line) if line.strip() in main else escape(line)

@@ -63,13 +63,13 @@ class GateCost:
         affected = list(tasks)
         for row in rows:
             if row.get("task"):
-                affected.append(_task_in(row))
+                affected.append(_parse_task_row(row))
             else:
-                hosts.setdefault(_described(row, "host"), []).append(row.get("host", ""))
-        consequences = [SharedConsequence(text, _distinct(names)) for text, names in hosts.items()]
+                hosts.setdefault(_describe_row(row, "host"), []).append(row.get("host", ""))
+        consequences = [SharedConsequence(text, _deduplicate_and_mask(names)) for text, names in hosts.items()]
         if rows and set(rows[0]) == set(STEP_COLUMNS) and re.fullmatch(r"\S+ on \S+(, \S+)*", question):
             question = ""
-        return cls(mask_message(question), consequences, _by_app(affected))
+        return cls(mask_message(question), consequences, _group_by_app(affected))
 
     @classmethod
     def recorded(cls, gate: Mapping[str, Any]) -> Self:
@@ -87,14 +87,14 @@ class GateCost:
         return replace(self, apps=[replace(app, total=totals.get(app.name)) for app in self.apps])
 
 
-def _task_in(row: Row) -> AffectedTask:
-    """Read a row. Without a column `effect`, a table may list more tasks than end: the question has their number."""
+def _parse_task_row(row: Row) -> AffectedTask:
+    """Return the task in a row. Without a column `effect` it is no share: the table may list more tasks than end."""
     app = row.get("app") or app_of(row["task"])
-    fate = _described(row, "host", "app", "task", "data", "ports")
+    fate = _describe_row(row, "host", "app", "task", "data", "ports")
     return AffectedTask(row["task"], app, (row.get("data", ""),), row.get("host", ""), fate, is_share="effect" in row)
 
 
-def _described(row: Row, *left_out: str) -> str:
+def _describe_row(row: Row, *left_out: str) -> str:
     if set(row) == set(STEP_COLUMNS):
         return f"{mask_message(row['step'])}: {mask_message(row['consequence'])}"
     cells = {name: mask_message(cell) for name, cell in row.items() if cell and name not in left_out}
@@ -102,7 +102,8 @@ def _described(row: Row, *left_out: str) -> str:
     return "; ".join(dict.fromkeys(texts))
 
 
-def _by_app(tasks: Iterable[AffectedTask]) -> list[AppCost]:
+def _group_by_app(tasks: Iterable[AffectedTask]) -> list[AppCost]:
+    """Return one `AppCost` for each app or container and fate, sorted, with secrets masked."""
     groups: dict[tuple[bool, str, str, bool], list[AffectedTask]] = {}
     for task in tasks:
         name = task.id if task.is_container else task.app
@@ -111,10 +112,10 @@ def _by_app(tasks: Iterable[AffectedTask]) -> list[AppCost]:
         AppCost(
             mask_message(name),
             count=len({(task.host, task.id) for task in group}),  # two steps may name the same task
-            hosts=_distinct(task.host for task in group),
-            data=_distinct(place for task in group for place in task.data),
+            hosts=_deduplicate_and_mask(task.host for task in group),
+            data=_deduplicate_and_mask(place for task in group for place in task.data),
             fate=fate,
-            ids=_distinct(task.id for task in group if not name),
+            ids=_deduplicate_and_mask(task.id for task in group if not name),
             is_container=is_container,
             is_share=is_share,
         )
@@ -122,5 +123,5 @@ def _by_app(tasks: Iterable[AffectedTask]) -> list[AppCost]:
     ]
 
 
-def _distinct(texts: Iterable[str]) -> list[str]:
+def _deduplicate_and_mask(texts: Iterable[str]) -> list[str]:
     return [mask_message(text) for text in dict.fromkeys(texts) if text]

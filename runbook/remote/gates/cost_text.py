@@ -40,10 +40,10 @@ class CostText:
         """Yield the question, the consequences and the apps, indented to follow a heading."""
         if cost.question:
             yield Line(cost.question, 1)
-            yield from self._consequences(cost.consequences, depth=2, most=ITEMS)
+            yield from self._format_consequences(cost.consequences, depth=2, most=ITEMS)
         else:
-            yield from self._consequences(cost.consequences, depth=1, most=CONSEQUENCES)
-        yield from self._apps(cost.apps)
+            yield from self._format_consequences(cost.consequences, depth=1, most=CONSEQUENCES)
+        yield from self._format_apps(cost.apps)
 
     def text(self, cost: GateCost) -> str:
         """Return the `lines` as one text."""
@@ -56,7 +56,8 @@ class CostText:
             question = gate + word + self.hosts(hosts.split(", "))
         return f"{question}\n{self.text(replace(cost, question=''))}".rstrip()
 
-    def _consequences(self, consequences: Sequence[SharedConsequence], depth: int, most: int) -> Iterator[Line]:
+    def _format_consequences(self, consequences: Sequence[SharedConsequence], depth: int, most: int) -> Iterator[Line]:
+        """Yield each consequence with its hosts and diff. If `rest` is set, abridge a list longer than `most`."""
         shown = consequences
         if self.rest and not self.verbose and len(consequences) > most:
             shown = consequences[: most - 1]
@@ -67,35 +68,38 @@ class CostText:
         if more := len(consequences) - len(shown):
             yield Line(f"and {more:,} more: {self.rest}", depth)
 
-    def _apps(self, apps: Sequence[AppCost]) -> Iterator[Line]:
-        """Yield those with data, then unknown tasks, then the apps that lose the greatest part of their tasks."""
-        yield from (Line(self._app(app), 2, "bold") for app in apps if app.data)
-        stateless = sorted((app for app in apps if not app.data), key=lambda app: (bool(app.name), -_share(app)))
+    def _format_apps(self, apps: Sequence[AppCost]) -> Iterator[Line]:
+        """Yield lines for the apps with data, then for unknown tasks, then for the apps that lose the largest share."""
+        yield from (Line(self._describe_app(app), 2, "bold") for app in apps if app.data)
+        stateless = sorted(
+            (app for app in apps if not app.data), key=lambda app: (bool(app.name), -_compute_share(app))
+        )
         shown = stateless
         if not self.verbose and len(stateless) > STATELESS:
             shown = stateless[: STATELESS - 1]
-        yield from (Line(self._app(app), 2) for app in shown)
+        yield from (Line(self._describe_app(app), 2) for app in shown)
         others: dict[tuple[str, str], list[AppCost]] = {}
         for app in stateless[len(shown) :]:
             others.setdefault(("more container" if app.is_container else "more task", app.fate), []).append(app)
         for (noun, fate), group in others.items():
             count = plural(sum(app.count for app in group), noun)
-            names = self._names(group)
+            names = self._join_app_names(group)
             yield Line("; ".join(filter(None, [f"and {count}: {names}", fate])), 2)
 
-    def _names(self, apps: Sequence[AppCost]) -> str:
-        """Name some apps if the text points to the others. Whoever is asked has no other place to look."""
+    def _join_app_names(self, apps: Sequence[AppCost]) -> str:
+        """Return the names of the apps. Abridge them only if `rest` points to the full list."""
         names = [app.name for app in apps]
         if self.rest and len(names) > NAMED:
             return f"{some(names)} ({self.rest})"
         return ", ".join(names)
 
-    def _app(self, app: AppCost) -> str:
+    def _describe_app(self, app: AppCost) -> str:
+        """Return one line with an app's or container's affected tasks, hosts, data and fate."""
         named = ", ".join if self.verbose else some
         if app.is_container:
             text = f"container {app.name}"
         elif app.name:
-            text = f"{app.name}: {_amount(app)}"
+            text = f"{app.name}: {_format_task_count(app)}"
         else:
             text = f"{plural(app.count, 'task')} ({named(app.ids)})"
         if app.hosts:
@@ -105,11 +109,12 @@ class CostText:
         return "; ".join(filter(None, [text, app.fate]))
 
 
-def _share(app: AppCost) -> float:
+def _compute_share(app: AppCost) -> float:
     return app.count / (app.total or app.count)
 
 
-def _amount(app: AppCost) -> str:
+def _format_task_count(app: AppCost) -> str:
+    """Return the number of an app's affected tasks as text, such as `2 of 5 tasks`."""
     if not app.is_share:
         return plural(app.count, "task")
     if app.total is None:

@@ -47,7 +47,7 @@ class GateDialog(anywidget.AnyWidget):
 
 def ask_person(request: GateRequest, require_reason: bool, deadline: float) -> GateAnswer:
     """Show the dialog and return the answer. Without an answer within `deadline` seconds the gate is refused."""
-    dialog = GateDialog(gate=request.name, content=_content(request), require_reason=require_reason)
+    dialog = GateDialog(gate=request.name, content=_render_request(request), require_reason=require_reason)
     answered = threading.Event()
     dialog.observe(lambda _: answered.set(), "answer")
     shown = display(dialog, display_id=True)
@@ -57,8 +57,8 @@ def ask_person(request: GateRequest, require_reason: bool, deadline: float) -> G
     dialog.comm.__dict__.pop("_reply_subshell_id", None)
     answer = GateAnswer(False)
     try:
-        if not answered.wait(SUBSHELL_DEADLINE) and not _subshells():
-            answer = _typed(request, require_reason)
+        if not answered.wait(SUBSHELL_DEADLINE) and not _has_subshell():
+            answer = _ask_for_typed_answer(request, require_reason)
         elif answered.wait(deadline):
             answer = GateAnswer(dialog.answer["approved"], "button", dialog.answer["reason"])
     finally:
@@ -68,14 +68,14 @@ def ask_person(request: GateRequest, require_reason: bool, deadline: float) -> G
     return answer
 
 
-def _typed(request: GateRequest, require_reason: bool) -> GateAnswer:
+def _ask_for_typed_answer(request: GateRequest, require_reason: bool) -> GateAnswer:
     prompt = f"Buttons do not work in this frontend while a cell runs. Type {request.name} to approve: "
     approved = input(prompt) == request.name
     reason = input("Reason: ").strip() if approved and require_reason else ""
     return GateAnswer(approved and bool(reason or not require_reason), "typed", reason)
 
 
-def _content(request: GateRequest) -> str:
+def _render_request(request: GateRequest) -> str:
     table = "" if request.evidence is None else Table(request.evidence).static_html(RECORDED)
     table = f"<div class='runbook-gate-table'>{table}</div>"
     if not request.shown_cost.apps:
@@ -94,11 +94,12 @@ def answer_html(request: GateRequest, answer: GateAnswer) -> str:
         mark, text = MARKS["skipped"], "not answered, so the change was not made"
     return (
         f'<details class="runbook-gate {LITERAL}"><summary><span style="background:{mark.tone.tint}">{mark.symbol} '
-        f"gate <b>{html.escape(request.name)}</b> {html.escape(text)}</span></summary>{_content(request)}</details>"
+        f"gate <b>{html.escape(request.name)}</b> {html.escape(text)}</span></summary>"
+        f"{_render_request(request)}</details>"
     )
 
 
-def _subshells() -> bool:
+def _has_subshell() -> bool:
     """Return whether this Jupyter kernel has an open subshell. JupyterLab opens one for widgets."""
     thread = getattr(getattr(get_ipython(), "kernel", None), "shell_channel_thread", None)
     return thread is not None and bool(thread.manager.list_subshell())

@@ -1,4 +1,4 @@
-"""The rule of every gated change: whatever takes time is followed by a new plan.
+"""Plan a gated change again after every wait, such as for an approval, so that it never acts on an old plan.
 
 `Waves` keeps the same rule for steps on many hosts at once.
 """

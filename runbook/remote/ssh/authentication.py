@@ -74,10 +74,10 @@ class Authentication:
     def authenticate(self, transport: paramiko.Transport) -> None:
         """Log in. Raises paramiko's errors or those of this module, or AuthenticationRefused without a usable key."""
         if self._password is None:
-            self._with_keys(transport)
+            self._try_keys(transport)
             return
         try:
-            self._with_allowed_methods(transport)
+            self._try_allowed_methods(transport)
         except PasswordRefused:
             passwords.give_up(self._means, self._password.reveal())
             raise
@@ -87,13 +87,13 @@ class Authentication:
         """Why keys could not be offered, as an addition to the message of a refused login."""
         return "".join(f"; {error.message}" for error in self._keys.unusable)
 
-    def _with_allowed_methods(self, transport: paramiko.Transport) -> None:
+    def _try_allowed_methods(self, transport: paramiko.Transport) -> None:
         """Try the keys and the password, each at most once, and only while the server allows it."""
         untried = ["publickey", *PASSWORD_METHODS]
         if not (self._login.key or self._login.identity_files):
             untried = [*PASSWORD_METHODS, "publickey"]  # an agent's keys could use up sshd's MaxAuthTries
         try:
-            _ask(transport, partial(transport.auth_none, self._login.user))
+            _send_auth_request(transport, partial(transport.auth_none, self._login.user))
         except paramiko.BadAuthenticationType as error:
             allowed: Sequence[str] = error.allowed_types
             refusal: Exception = error
@@ -103,10 +103,10 @@ class Authentication:
             try:
                 if method == "publickey":
                     untried.remove(method)
-                    self._with_keys(transport)
+                    self._try_keys(transport)
                 else:
                     untried = [name for name in untried if name not in PASSWORD_METHODS]
-                    self._with_password(transport, method)
+                    self._try_password(transport, method)
             except NoAnswer:
                 raise
             except SecondFactor as error:
@@ -118,13 +118,13 @@ class Authentication:
                 return
         raise refusal
 
-    def _with_keys(self, transport: paramiko.Transport) -> None:
+    def _try_keys(self, transport: paramiko.Transport) -> None:
         """Offer one key after another. Raises paramiko's error for the last, or AuthenticationRefused without a key."""
         refusal: paramiko.SSHException | None = None
         with closing(self._keys.keys()) as keys:
             for key in keys:
                 try:
-                    further = _ask(transport, partial(transport.auth_publickey, self._login.user, key))
+                    further = _send_auth_request(transport, partial(transport.auth_publickey, self._login.user, key))
                 except paramiko.AuthenticationException as error:
                     refusal = error
                 else:
@@ -139,7 +139,7 @@ class Authentication:
             raise self._keys.unusable[0]
         raise refusal or paramiko.SSHException("no key to offer")
 
-    def _with_password(self, transport: paramiko.Transport, method: str) -> None:
+    def _try_password(self, transport: paramiko.Transport, method: str) -> None:
         """Send the password, unless this host has refused it. Raises PasswordRefused, SecondFactor and NoAnswer."""
         assert self._password is not None
         user, password = self._login.user, self._password.reveal()
@@ -149,7 +149,7 @@ class Authentication:
             send = partial(transport.auth_interactive, user, _Answers(password))
         try:
             with passwords.attempt(account_of(self._login, transport), password, PasswordRefused, user=user):
-                further = _sent(transport, send)
+                further = _send_password(transport, send)
         except passwords.RefusedBefore as error:
             raise PasswordRefused(str(error) or _NOT_SENT_AGAIN) from None
         if further:
@@ -174,10 +174,10 @@ class _Answers:
         return [self._password]
 
 
-def _sent(transport: paramiko.Transport, send: Callable[[], list[str]]) -> list[str]:
-    """Like `_ask`, for a password. Raises PasswordRefused, but not for a connection that merely broke."""
+def _send_password(transport: paramiko.Transport, send: Callable[[], list[str]]) -> list[str]:
+    """Call `send`, and return the methods still required. Raises PasswordRefused, unless the connection broke."""
     try:
-        return _ask(transport, send)
+        return _send_auth_request(transport, send)
     except paramiko.AuthenticationException as error:
         has_answered = transport.is_active() or bool(getattr(transport, "farewell", None))
         if has_answered and not isinstance(error, PasswordRefused):
@@ -185,7 +185,7 @@ def _sent(transport: paramiko.Transport, send: Callable[[], list[str]]) -> list[
         raise
 
 
-def _ask(transport: paramiko.Transport, request: Callable[[], list[str]]) -> list[str]:
+def _send_auth_request(transport: paramiko.Transport, request: Callable[[], list[str]]) -> list[str]:
     """Send a request, and return the methods that the server requires in addition. Raises NoAnswer at the time limit.
 
     paramiko raises the same error for a time-out as for a refusal.

@@ -51,18 +51,18 @@ def send(channel: paramiko.Channel, text: str) -> bool:
 
 def end_input(channel: paramiko.Channel) -> None:
     """End the input of a channel's program. If the connection is lost, reading the output will report that."""
-    with _or_disconnect(channel):
+    with _disconnect_on_failure(channel):
         channel.shutdown_write()
 
 
 def close(channel: paramiko.Channel) -> None:
     """Close a channel. A lost connection has ended it too, and must not replace the caller's result or error."""
-    with _or_disconnect(channel):
+    with _disconnect_on_failure(channel):
         channel.close()
 
 
 @contextmanager
-def _or_disconnect(channel: paramiko.Channel) -> Iterator[None]:
+def _disconnect_on_failure(channel: paramiko.Channel) -> Iterator[None]:
     """End the connection if the block cannot send its message, so that no script waits for it with the host's lock.
 
     paramiko sends such a message once, and keeps the connection if a key exchange delays it for too long.

@@ -75,7 +75,7 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
         "banner_timeout": limit,
         "auth_timeout": time_limits.to_authenticate(login.connect_timeout),
         "channel_timeout": limit,
-        "disabled_algorithms": {"keys": _unknown_types(known)},
+        "disabled_algorithms": {"keys": _list_key_types_to_disable(known)},
         "auth_strategy": authentication,
     }
     connection = FabricConnection(
@@ -96,7 +96,7 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
         connection.transport.rest()
         opened = True
     except channels.BROKEN as error:
-        failure = _not_open(login, known, connection.client.get_transport(), error)
+        failure = _build_connect_error(login, known, connection.client.get_transport(), error)
         connection.close()
         complaint = connection.carrier.complaint if isinstance(connection.carrier, ProxySocket) else ""
         details = authentication.skipped + (f"; the ProxyCommand printed: {complaint}" if complaint else "")
@@ -135,7 +135,7 @@ def answers_login(login: Login, timeout: float, gateway: Gateway | None = None) 
     return True
 
 
-def _unknown_types(known: KnownKeys) -> list[str]:
+def _list_key_types_to_disable(known: KnownKeys) -> list[str]:
     """Return the host key types to disable, so that the host presents a key of a type that known_hosts contains.
 
     Otherwise the host might present a valid key of another type, which would look like a changed key. If no key of the
@@ -145,7 +145,7 @@ def _unknown_types(known: KnownKeys) -> list[str]:
     return [name for name in _HOST_KEY_TYPES if name not in acceptable] if acceptable else []
 
 
-def _incompatible(login: Login, known: KnownKeys, error: Exception) -> HostUnreachable:
+def _build_algorithm_error(login: Login, known: KnownKeys, error: Exception) -> HostUnreachable:
     """Return the error for a server that has no algorithm in common with paramiko."""
     if "host key" not in str(error):
         return HostUnreachable(
@@ -158,10 +158,12 @@ def _incompatible(login: Login, known: KnownKeys, error: Exception) -> HostUnrea
     return HostKeyChanged(message, "compare the host's keys with those in known_hosts; a reinstalled host has new ones")
 
 
-def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error: Exception) -> HostUnreachable:
+def _build_connect_error(
+    login: Login, known: KnownKeys, transport: Transport | None, error: Exception
+) -> HostUnreachable:
     """Return the error for a connection that failed to open, by the stage: TCP, key exchange, or authentication."""
     if isinstance(error, paramiko.ssh_exception.IncompatiblePeer):
-        return _incompatible(login, known, error)
+        return _build_algorithm_error(login, known, error)
     if transport is None:
         if isinstance(error, TimeoutError):
             return HostUnreachable(
@@ -185,14 +187,14 @@ def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error
             "check that the name servers in the host's /etc/resolv.conf answer, or set `UseDNS no` in its sshd_config; "
             "to wait longer, set ConnectTimeout in ssh.config",
         )
-    cause, hint = _refusal(login, transport, error)
+    cause, hint = _explain_refusal(login, transport, error)
     message = f"{login} refused the login: {cause or reason}"
     if banner := getattr(transport.auth_handler, "banner", None):  # `get_banner` has none after a disconnect
         message += f"; it printed: {banner.decode('utf-8', 'backslashreplace').strip()}"
     return AuthenticationRefused(message, hint)
 
 
-def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str, str]:
+def _explain_refusal(login: Login, transport: Transport, error: Exception) -> tuple[str, str]:
     """Return the cause of a refused login (empty if unknown) and the hint."""
     key = getattr(transport.auth_handler, "private_key", None)
     if isinstance(error, PasswordRefused):
@@ -200,15 +202,15 @@ def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str,
     if isinstance(error, SecondFactor):
         return (
             f"its sshd accepted the {error.accepted}, and also requires {' or '.join(error.methods)}",
-            _or_password(login, error.methods)
+            _suggest_password(login, error.methods)
             + "allow `AuthenticationMethods publickey` for this user in the host's sshd_config",
         )
     if isinstance(error, paramiko.BadAuthenticationType):
         return (
             f"its sshd allows {', '.join(error.allowed_types)} and no public key",
-            _or_password(login, error.allowed_types) + "set `PubkeyAuthentication yes` in the host's sshd_config",
+            _suggest_password(login, error.allowed_types) + "set `PubkeyAuthentication yes` in the host's sshd_config",
         )
-    if key is not None and (refusal := _unsupported_key(transport, key)):
+    if key is not None and (refusal := _explain_unsupported_key(transport, key)):
         return refusal
     if not transport.is_active():
         return (
@@ -230,14 +232,14 @@ def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str,
     )
 
 
-def _or_password(login: Login, methods: Sequence[str]) -> str:
+def _suggest_password(login: Login, methods: Sequence[str]) -> str:
     """Return the beginning of a hint if the server would take a password and the login has none."""
     if login.password is None and any(method in PASSWORD_METHODS for method in methods):
         return "set ssh.password (for a bastion, ssh.gateway.password), or "
     return ""
 
 
-def _unsupported_key(transport: Transport, key: paramiko.PKey) -> tuple[str, str] | None:
+def _explain_unsupported_key(transport: Transport, key: paramiko.PKey) -> tuple[str, str] | None:
     """Return cause and hint if the key is of RSA and the server announces no signature for it, otherwise None.
 
     For other keys the announcement proves nothing: CentOS 7's OpenSSH 7.4 announces only RSA, and accepts them too.
@@ -258,7 +260,7 @@ def reason_of(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
-def _of_gateway(error: HostUnreachable) -> HostUnreachable:
+def _build_gateway_error(error: HostUnreachable) -> HostUnreachable:
     failure = type(error)(f"gateway {error.message.removeprefix('gateway ')}", error.hint)
     failure.is_of_gateway = True
     return failure
@@ -289,14 +291,14 @@ class Gateway:
             if self._connection is not None and self._connection.is_connected:
                 return self._connection
             if self._refusal is not None and time.monotonic() - self._refused < FALSE_START:
-                raise _of_gateway(self._refusal)
+                raise _build_gateway_error(self._refusal)
             if self._connection is not None:
                 self._connection.close()  # with the jump hosts before it
             try:
                 self._connection = connect(self._login, timeout)
             except HostUnreachable as error:
                 self._refused = time.monotonic()
-                self._refusal = _of_gateway(error)
+                self._refusal = _build_gateway_error(error)
                 raise self._refusal from error
             return self._connection
 

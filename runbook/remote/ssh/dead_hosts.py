@@ -38,7 +38,7 @@ def is_dead(host: HostParameters, site: Site, open_port: OpenPort) -> bool:
     if not requests or not silence.is_remembered(login):
         return False
     subject = f"services of {login}"
-    probe = partial(_answers_any, open_port, requests)
+    probe = partial(_is_any_port_alive, open_port, requests)
     with _examining[subject]:  # the other threads take over the verdict
         if silence.recall(subject, probe):
             return True
@@ -59,11 +59,11 @@ def _list_requests(host: HostParameters, site: Site) -> list[tuple[int, bytes]]:
     return [request for role, request in by_role.items() if role in host.roles]
 
 
-def _answers_any(open_port: OpenPort, requests: list[tuple[int, bytes]]) -> bool:
-    return any(run_concurrently(lambda request: _answers(open_port, *request), requests))
+def _is_any_port_alive(open_port: OpenPort, requests: list[tuple[int, bytes]]) -> bool:
+    return any(run_concurrently(lambda request: _is_port_alive(open_port, *request), requests))
 
 
-def _answers(open_port: OpenPort, port: int, request: bytes) -> bool:
+def _is_port_alive(open_port: OpenPort, port: int, request: bytes) -> bool:
     """Return whether a port gives any sign of life: an answer, a closed connection, or a refusal."""
     try:
         with open_port(port, ANSWER_TIMEOUT) as connection:

@@ -64,28 +64,28 @@ def measure_script(paths: Sequence[str]) -> str:
 
 def require_room(session: SshSession, directories: Sequence[str], cause: str) -> None:
     """Raise HostDiskFull if nothing can be written to one of the directories. For what waits instead of failing."""
-    if full := [room for room in _measure(session, directories) if room.is_below(_FULL)]:
-        raise _name_disk(session, full, cause)
+    if full := [room for room in _measure_free_space(session, directories) if room.is_below(_FULL)]:
+        raise _build_disk_full_error(session, full, cause)
 
 
 def find_full_disk(session: SshSession, cause: str, directories: Sequence[str]) -> HostDiskFull | None:
     """Return the error for a failed write to `directories`, if its `cause` or the host shows that a disk is full."""
-    rooms = _measure(session, directories)
+    rooms = _measure_free_space(session, directories)
     if full := [room for room in rooms if room.is_below(_NEARLY_FULL)]:
-        return _name_disk(session, full, cause)
+        return _build_disk_full_error(session, full, cause)
     if NO_SPACE.search(cause):  # what did not fit has been removed
-        return _name_disk(session, rooms, cause)
+        return _build_disk_full_error(session, rooms, cause)
     return None
 
 
 def explain_failure(session: SshSession, error: RunbookError) -> HostDiskFull | None:
-    """Return what replaces the error of any script, if its message is about a lack of space."""
+    """If `error` reports a lack of space, measure the host's disks, and return an error that names the full one."""
     if not NO_SPACE.search(error.message):
         return None
-    named = _measure(session, _PATH.findall(error.message))
-    usual = _measure(session, ("/tmp", "/var/tmp", state_path(), DOCKER_ROOT))
+    named = _measure_free_space(session, _PATH.findall(error.message))
+    usual = _measure_free_space(session, ("/tmp", "/var/tmp", state_path(), DOCKER_ROOT))
     full = [room for room in (*named, *usual) if room.is_below(_NEARLY_FULL)]
-    return _name_disk(session, full or named or usual, error.message)
+    return _build_disk_full_error(session, full or named or usual, error.message)
 
 
 @contextmanager
@@ -99,8 +99,8 @@ def writing_to(session: SshSession, directories: Sequence[str]) -> Iterator[None
         raise
 
 
-def _measure(session: SshSession, paths: Sequence[str]) -> list[_Room]:
-    """Return nothing if the host does not answer: the caller has an error of its own to report."""
+def _measure_free_space(session: SshSession, paths: Sequence[str]) -> list[_Room]:
+    """Return the free space at each path of the host; [] if it does not answer, so the caller's error stands."""
     if not paths:
         return []
     try:
@@ -114,7 +114,7 @@ def _measure(session: SshSession, paths: Sequence[str]) -> list[_Room]:
     return rooms
 
 
-def _name_disk(session: SshSession, rooms: Sequence[_Room], cause: str) -> HostDiskFull:
+def _build_disk_full_error(session: SshSession, rooms: Sequence[_Room], cause: str) -> HostDiskFull:
     """Return the error for the fullest of these directories."""
     host, cause = session.name, cause.removeprefix(f"{session.name}: ")
     if not rooms:

@@ -76,45 +76,46 @@ class Watchdog:
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Stop the clock during the `with` block: the deadline moves by the time that it takes."""
-        self._stop()
+        self._cancel_timer()
         began = time.monotonic()
         try:
             yield
         finally:
             with self._lock:
                 self._deadline += time.monotonic() - began
-                self._wind_up()
+                self._start_timer()
 
     def renew(self) -> None:
-        """Note a sign of progress."""
+        """Move the deadline: the whole timeout starts again from now."""
         self._deadline = time.monotonic() + self._patience
 
     def __enter__(self) -> Self:
         with self._lock:
-            self._wind_up()
+            self._start_timer()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        self._stop()
+        self._cancel_timer()
 
-    def _stop(self) -> None:
+    def _cancel_timer(self) -> None:
         with self._lock:
             timer, self._timer = self._timer, None
         if timer is not None:
             timer.cancel()
 
-    def _wind_up(self) -> None:
+    def _start_timer(self) -> None:
         deadline = self._deadline
-        self._timer = threading.Timer(max(0.0, deadline - time.monotonic()), lambda: self._ring(deadline))
+        self._timer = threading.Timer(max(0.0, deadline - time.monotonic()), lambda: self._handle_timer(deadline))
         self._timer.daemon = True
         self._timer.start()
 
-    def _ring(self, deadline: float) -> None:
+    def _handle_timer(self, deadline: float) -> None:
+        """Mark the watchdog as expired and call `expire`. If the deadline has moved, restart the timer instead."""
         with self._lock:
             if self._timer is None:  # the block has ended
                 return
             if self._deadline > deadline:
-                self._wind_up()
+                self._start_timer()
                 return
             self._expired = True
         self._expire()

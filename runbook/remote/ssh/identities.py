@@ -41,43 +41,44 @@ class LoginKeys:
         self._login = login
         self._timeout = timeout
         self.unusable: list[AuthenticationRefused] = []
-        if login.key is not None and _public_key(login.key) is None:
-            self._private_key(login.key)
+        if login.key is not None and _read_public_key(login.key) is None:
+            self._load_private_key(login.key)
 
     def keys(self) -> Generator[paramiko.PKey, None, None]:
         """Yield the keys in the order in which they are offered. The agent can sign until the generator is closed."""
         with closing(_Agent(self._login.agent, self._timeout)) as agent:
-            yield from self._keys(agent.get_keys())
+            yield from self._list_keys(agent.get_keys())
 
-    def _keys(self, held: Sequence[AgentKey]) -> Iterator[paramiko.PKey]:
-        """Yield the named keys that the agent holds, then its other keys, then the keys from files."""
+    def _list_keys(self, held: Sequence[AgentKey]) -> Iterator[paramiko.PKey]:
+        """Yield the agent's named keys, then its others, then keys from files. Add any failure to `unusable`."""
         login = self._login
         named = (login.key,) if login.key else login.identity_files
         files = named or tuple(Path.home() / ".ssh" / name for name in DEFAULT_KEYS)
-        public = {path: _public_key(path) for path in files}
+        public = {path: _read_public_key(path) for path in files}
         beside = (Path(f"{str(path).removesuffix('.pub')}-cert.pub") for path in files)
-        certificates = list(filter(None, map(self._certificate, (*login.certificate_files, *beside))))
-        in_agent = {_plain(key.blob) for key in held}
+        certificates = list(filter(None, map(self._load_certificate, (*login.certificate_files, *beside))))
+        in_agent = {_strip_certificate(key.blob) for key in held}
 
-        keys = [key for blob in public.values() for key in held if blob and _plain(key.blob) == blob]
+        keys = [key for blob in public.values() for key in held if blob and _strip_certificate(key.blob) == blob]
         if login.key is None and not login.identities_only:
-            keys += [key for key in held if _plain(key.blob) not in public.values()]
+            keys += [key for key in held if _strip_certificate(key.blob) not in public.values()]
         for key in keys:
-            yield from _with_certificates(key, certificates)
+            yield from _attach_certificates(key, certificates)
         for path in files:
             if (public[path] and public[path] in in_agent) or not (named or os.path.exists(path)):
                 continue
             try:
-                loaded = self._private_key(path)
+                loaded = self._load_private_key(path)
             except AuthenticationRefused as error:
                 self.unusable.append(error)
             else:
-                yield from _with_certificates(loaded, certificates)
+                yield from _attach_certificates(loaded, certificates)
 
-    def _private_key(self, path: Path) -> paramiko.PKey:
+    def _load_private_key(self, path: Path) -> paramiko.PKey:
         return private_key(path, self._login.passphrase() if self._login.passphrase else None)
 
-    def _certificate(self, path: Path) -> PublicBlob | None:
+    def _load_certificate(self, path: Path) -> PublicBlob | None:
+        """Read a certificate, or return None. Add a failure to `unusable`, unless an optional file is missing."""
         try:
             return PublicBlob.from_string(read_regular(path, LONGEST_KEY).decode())
         except (OSError, ValueError) as error:
@@ -104,20 +105,20 @@ class _Agent(AgentSSH):
         self._socket.close()
 
 
-def _with_certificates(key: paramiko.PKey, certificates: Sequence[PublicBlob]) -> Iterator[paramiko.PKey]:
+def _attach_certificates(key: paramiko.PKey, certificates: Sequence[PublicBlob]) -> Iterator[paramiko.PKey]:
     """Yield a key with each of its certificates, then without one."""
     if isinstance(key, AgentKey) and key.name.endswith(CERTIFICATE):
         # Otherwise paramiko sends the plain key under the type of the certificate.
         key.inner_key = None  # type: ignore[attr-defined]
         yield key
         return
-    for certificate in (*(item for item in certificates if _plain(item.key_blob) == key.asbytes()), None):
+    for certificate in (*(item for item in certificates if _strip_certificate(item.key_blob) == key.asbytes()), None):
         offered = AgentKey(key.agent, key.blob) if isinstance(key, AgentKey) else copy.copy(key)
         offered.public_blob = certificate
         yield offered
 
 
-def _plain(blob: bytes) -> bytes:
+def _strip_certificate(blob: bytes) -> bytes:
     """Return the key that a certificate certifies; for anything else, `blob` itself."""
     kind = paramiko.Message(blob).get_binary()
     if kind.endswith(CERTIFICATE.encode()):
@@ -128,13 +129,13 @@ def _plain(blob: bytes) -> bytes:
     return blob
 
 
-def _public_key(path: Path) -> bytes | None:
+def _read_public_key(path: Path) -> bytes | None:
     """Return the public half of a key without its passphrase: from the file itself, or from the .pub beside it."""
     for candidate in (path, Path(f"{path}.pub")):
         with suppress(OSError, ValueError):
             text = read_regular(candidate, LONGEST_KEY).decode().strip()
             if not text.startswith("-----BEGIN"):
-                return _plain(PublicBlob.from_string(text).key_blob)
+                return _strip_certificate(PublicBlob.from_string(text).key_blob)
             if text.startswith("-----BEGIN OPENSSH"):
                 message = paramiko.Message(base64.b64decode("".join(text.splitlines()[1:-1])).removeprefix(_MAGIC))
                 for _ in ("cipher", "key derivation", "its options"):

@@ -112,7 +112,7 @@ class KnownHosts:
     def __init__(self, text: str) -> None:
         self._named: dict[str, list[_Line]] = defaultdict(list)
         self._others: list[_Line] = []  # with patterns or hashed names
-        for line in _lines(text):
+        for line in _parse_lines(text):
             if set(line.names) & set("*?!|"):
                 self._others.append(line)
             else:
@@ -125,18 +125,19 @@ class KnownHosts:
         For a port other than 22, its keys are listed under `[address]:port`. If there are none, those of the address
         alone count (check_host_key in OpenSSH's sshconnect.c).
         """
-        return _known([self], address, port)
+        return _look_up_host([self], address, port)
 
     def lines(self, name: str) -> list[_Line]:
         """Return the lines that apply to a name in lower case."""
         return [*self._named.get(name, ()), *(line for line in self._others if line.matches(name))]
 
 
-def _known(files: Sequence[KnownHosts], address: str, port: int) -> KnownKeys:
-    bare = _listed(files, address.lower())
+def _look_up_host(files: Sequence[KnownHosts], address: str, port: int) -> KnownKeys:
+    """Return the entries for `[address]:port` in these files; if it has no keys, add those of the bare address."""
+    bare = _collect_entries(files, address.lower())
     if port == paramiko.config.SSH_PORT:
         return bare
-    known = _listed(files, f"[{address.lower()}]:{port}")
+    known = _collect_entries(files, f"[{address.lower()}]:{port}")
     if known.keys:
         return known
     return KnownKeys(
@@ -149,7 +150,8 @@ def _known(files: Sequence[KnownHosts], address: str, port: int) -> KnownKeys:
     )
 
 
-def _listed(files: Sequence[KnownHosts], name: str) -> KnownKeys:
+def _collect_entries(files: Sequence[KnownHosts], name: str) -> KnownKeys:
+    """Return the keys, revoked keys, authorities and damaged lines that these files have for a name."""
     known = KnownKeys()
     by_marker = {"": known.keys, _REVOKED: known.revoked, _CERT_AUTHORITY: known.signers}
     for line in (line for file in files for line in file.lines(name)):
@@ -164,7 +166,7 @@ def _listed(files: Sequence[KnownHosts], name: str) -> KnownKeys:
     return known
 
 
-def _lines(text: str) -> Iterator[_Line]:
+def _parse_lines(text: str) -> Iterator[_Line]:
     """Return the lines with a key. Comments, empty lines, unknown markers and keys of SSH 1 are skipped.
 
     OpenSSH also skips `@revoked` if a tab follows it and a blank follows later; here such a line counts.
@@ -179,7 +181,7 @@ def _lines(text: str) -> Iterator[_Line]:
 
 
 @cached_until_modified
-def _read(path: Path) -> KnownHosts:
+def _read_known_hosts(path: Path) -> KnownHosts:
     return KnownHosts(read_regular(path, LARGEST).decode("utf-8", errors="surrogateescape"))
 
 
@@ -189,16 +191,16 @@ def known_keys(login: Login) -> KnownKeys:
     files = []
     for path in present if login.known_hosts_files else [login.known_hosts]:
         try:
-            files.append(_read(path))
+            files.append(_read_known_hosts(path))
         except OSError as error:
             message = f"the known_hosts file {path} cannot be read: {error.strerror}"
-            raise HostKeyUnknown(message, _other_file(login)) from error
+            raise HostKeyUnknown(message, _build_file_hint(login)) from error
     if login.host_key_alias:  # listed without a port
-        return _known(files, login.host_key_alias, paramiko.config.SSH_PORT)
-    return _known(files, login.address, login.port)
+        return _look_up_host(files, login.host_key_alias, paramiko.config.SSH_PORT)
+    return _look_up_host(files, login.address, login.port)
 
 
-def _other_file(login: Login) -> str:
+def _build_file_hint(login: Login) -> str:
     return f"correct ssh.known_hosts; `{login.keyscan}` prints the host's keys, to be compared before they are added"
 
 
@@ -225,6 +227,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
         self._known = known
 
     def missing_host_key(self, client: paramiko.SSHClient, hostname: str, key: paramiko.PKey) -> None:
+        """Accept a known key or valid certificate. Raises HostKeyRevoked, HostKeyChanged or HostKeyUnknown."""
         if self._login.proxy is not None:  # it may have just written the key, as FreeIPA's sss_ssh_knownhostsproxy does
             self._known = known_keys(self._login)
         login, known, presented = self._login, self._known, key.asbytes()
@@ -234,7 +237,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
                 "do not connect: others have this key. Give the host a new one (remove the old file in /etc/ssh, "
                 f"`ssh-keygen -A`, restart sshd), then add its public key to {login.known_hosts}",
             )
-        defect = self._certificate_defect(key)
+        defect = self._find_certificate_defect(key)
         if defect is None or any(presented == trusted.asbytes() for trusted in known.keys):
             return
         if known.keys and not known.other_port:
@@ -246,7 +249,8 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
             )
         if known.damaged:
             raise HostKeyUnknown(
-                f"the known_hosts file {login.known_hosts} is damaged: {'; '.join(known.damaged)}", _other_file(login)
+                f"the known_hosts file {login.known_hosts} is damaged: {'; '.join(known.damaged)}",
+                _build_file_hint(login),
             )
         lines = ", ".join(map(str, known.authorities))
         authorities = f"; {defect} (@cert-authority, line {lines})" if lines else ""
@@ -260,7 +264,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
             f"then add the key to {place_for_key(login)}",
         )
 
-    def _certificate_defect(self, key: paramiko.PKey) -> str | None:
+    def _find_certificate_defect(self, key: paramiko.PKey) -> str | None:
         """Return why no certificate vouches for a key, or None if one does. Raises HostKeyRevoked."""
         login, known = self._login, self._known
         if key.public_blob is None:

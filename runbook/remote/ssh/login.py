@@ -58,7 +58,7 @@ class Login:
         ssh = host.ssh
         passphrase = ssh.passphrase.resolve if ssh.passphrase else None
         if host.route is not None:
-            login = cls._along(host.route, passphrase)
+            login = cls._build_from_route(host.route, passphrase)
         else:
             gateway = None
             if via := ssh.gateway:
@@ -78,14 +78,15 @@ class Login:
         )
 
     @classmethod
-    def _along(cls, route: Route, passphrase: Callable[[], Secret] | None) -> Login:
+    def _build_from_route(cls, route: Route, passphrase: Callable[[], Secret] | None) -> Login:
+        """Return the login for a route of `ssh.config`, with a nested `gateway` login for each jump host."""
         return cls(
             route.hostname,
             route.user,
             route.port,
             key=None,
             known_hosts=route.known_hosts[0],
-            gateway=cls._along(route.jump, passphrase) if route.jump else None,
+            gateway=cls._build_from_route(route.jump, passphrase) if route.jump else None,
             passphrase=passphrase,
             known_hosts_files=route.known_hosts,
             identity_files=route.identity_files,

@@ -48,19 +48,19 @@ def one_command() -> Iterator[None]:
         yield
     finally:
         os.environ.pop(VARIABLE, None)
-        _forget(key)
+        _remove_directory(key)
 
 
 @contextmanager
 def attempt(account: str, password: str, refusal: type[Exception], *, user: str = "") -> Iterator[bool]:
-    """Let the `with` block send a password to an account, while other attempts wait. It raises `refusal` for one.
+    """Guard a `with` block that sends a password, and store the outcome. The block raises `refusal` if refused.
 
     Until any host has accepted the password for `user`, hosts are tried one at a time, and at most `MOST_REFUSALS`.
     Yields whether an earlier attempt was accepted.
     A first attempt without an outcome counts as refused too: the host may have counted it. Raises RefusedBefore, and
     OSError if the memory cannot be written; the block does not run then.
     """
-    path = _history(account, password)
+    path = _locate_history(account, password)
     path.parent.mkdir(mode=0o700, exist_ok=True)
     with open(path, "a+b", buffering=0) as history, ExitStack() as stack:
         fcntl.flock(history, fcntl.LOCK_EX)
@@ -82,7 +82,7 @@ def attempt(account: str, password: str, refusal: type[Exception], *, user: str 
 @contextmanager
 def _count_across_hosts(user: str, password: str) -> Iterator[None]:
     """Count the `with` block as a refusal unless it ends without an error. Raises RefusedElsewhere before it."""
-    path = _history(f"on any host: {user}", password)
+    path = _locate_history(f"on any host: {user}", password)
     with open(path, "a+b", buffering=0) as history:
         fcntl.flock(history, fcntl.LOCK_EX)
         outcomes = path.read_bytes()
@@ -100,29 +100,29 @@ def _count_across_hosts(user: str, password: str) -> Iterator[None]:
 
 def give_up(login: str, password: str) -> None:
     """Remember that a login has failed with this password and with every key. Call it after an `attempt`."""
-    _history(login, password).with_suffix(".failed").touch()
+    _locate_history(login, password).with_suffix(".failed").touch()
 
 
 def has_given_up(login: str, password: str) -> bool:
     """Return whether `give_up` was called in this command. A further connection would only cost time and log lines."""
-    return _history(login, password).with_suffix(".failed").exists()
+    return _locate_history(login, password).with_suffix(".failed").exists()
 
 
-def _history(account: str, password: str) -> Path:
+def _locate_history(account: str, password: str) -> Path:
     key = os.environ.get(VARIABLE) or _OWN_KEY
-    return _directory(key) / _digest(key, f"{account}\0{password}")
+    return _locate_directory(key) / _compute_hmac(key, f"{account}\0{password}")
 
 
-def _digest(key: str, text: str) -> str:
+def _compute_hmac(key: str, text: str) -> str:
     return hmac.new(key.encode(), os.fsencode(text), "sha256").hexdigest()
 
 
-def _directory(key: str) -> Path:
-    return Path(tempfile.gettempdir(), f"runbook-logins-{_digest(key, 'directory')[:24]}")
+def _locate_directory(key: str) -> Path:
+    return Path(tempfile.gettempdir(), f"runbook-logins-{_compute_hmac(key, 'directory')[:24]}")
 
 
-def _forget(key: str) -> None:
-    shutil.rmtree(_directory(key), ignore_errors=True)  # it exists only if a password was sent
+def _remove_directory(key: str) -> None:
+    shutil.rmtree(_locate_directory(key), ignore_errors=True)  # it exists only if a password was sent
 
 
-atexit.register(_forget, _OWN_KEY)
+atexit.register(_remove_directory, _OWN_KEY)

@@ -48,6 +48,7 @@ class ProxySocket(socket.socket):
         self._closing = threading.Lock()
 
     def close(self) -> None:
+        """Close the socket, kill the command, and store the end of its standard error in `complaint`."""
         with self._closing:
             super().close()
             if self._errors.closed:
@@ -56,10 +57,10 @@ class ProxySocket(socket.socket):
                 os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
             with self._errors as errors:
-                self.complaint = " ".join(mask(_end(errors.fileno())).split())[-_TAIL:]
+                self.complaint = " ".join(mask(_read_tail(errors.fileno())).split())[-_TAIL:]
 
 
-def _end(descriptor: int) -> str:
+def _read_tail(descriptor: int) -> str:
     """Return more of a file's end than a message shows, so that no secret in the shown part is cut before masking."""
     start = max(0, os.fstat(descriptor).st_size - 64 * _TAIL)
     return os.pread(descriptor, 64 * _TAIL, start).decode("utf-8", "backslashreplace")

@@ -103,7 +103,9 @@ def relay(
         senders = [first]
         while pairs := list(zip(senders, waiting, strict=False)):
             waiting, senders = waiting[len(pairs) :], []
-            copies = run_concurrently(lambda pair: _copy(upload, pair[0], pair[1], patience), pairs, workers=workers)
+            copies = run_concurrently(
+                lambda pair: _copy_between_hosts(upload, pair[0], pair[1], patience), pairs, workers=workers
+            )
             for (sender, receiver), delivery in zip(pairs, copies, strict=True):
                 deliveries[receiver.name] = delivery
                 if delivery.path is not None:
@@ -140,45 +142,46 @@ def fetching(
     )
 
 
-def _copy(upload: Upload, sender: SshSession, receiver: SshSession, patience: float) -> Delivery:
+def _copy_between_hosts(upload: Upload, sender: SshSession, receiver: SshSession, patience: float) -> Delivery:
+    """Copy the file from `sender` to `receiver` with a temporary key, revoke that key, and return the outcome."""
     emit_progress(f"fetch {upload.local.name} from {sender.name}", host=receiver.name, total=1)
     key = paramiko.ECDSAKey.generate()
     try:
-        source = _within_cluster(sender, patience)
+        source = _find_internal_login(sender, patience)
         known = known_keys(sender.login)
         trusted = [host_key for host_key in known.keys if host_key not in known.revoked]
         if known.signers:
             sender.connect(time.monotonic() + patience)
             trusted.append(sender.host_key)
         fetch = fetching(upload.sha256, artifact_size(upload), source, trusted, key, max(1, int(patience)))
-        _run(sender, granting(upload, key), patience)
-        path, note = _run(receiver, fetch, patience), f"relayed by {sender.name}"
+        _run_script(sender, granting(upload, key), patience)
+        path, note = _run_script(receiver, fetch, patience), f"relayed by {sender.name}"
     except (HostUnreachable, StepFailed) as error:
         path, note = None, f"not relayed by {sender.name}: {error.message}"
     finally:
-        warning = _revoke(sender)
+        warning = _revoke_key(sender)
     return Delivery(path, note + warning)
 
 
-def _within_cluster(sender: SshSession, patience: float) -> Login:
+def _find_internal_login(sender: SshSession, patience: float) -> Login:
     """Return the login by which other hosts reach the sender: this machine may use a forwarded address and port."""
     login = sender.login
     if login.advertised is None:
         return login
-    port = _run(sender, 'echo "${SSH_CONNECTION##* }"', patience)
+    port = _run_script(sender, 'echo "${SSH_CONNECTION##* }"', patience)
     return replace(login, address=login.advertised, port=int(port) if port.isdecimal() else login.port)
 
 
-def _revoke(sender: SshSession) -> str:
+def _revoke_key(sender: SshSession) -> str:
     """Remove the key from the sender. Return a warning for the step's summary if that fails, else an empty text."""
     try:
-        _run(sender, REVOKE, REVOKE_TIMEOUT)
+        _run_script(sender, REVOKE, REVOKE_TIMEOUT)
     except (HostUnreachable, StepFailed) as error:
         return f"; remove the key '{_COMMENT}' from ~/.ssh/authorized_keys on {sender.name} ({error.message})"
     return ""
 
 
-def _run(session: SshSession, script: str, patience: float) -> str:
+def _run_script(session: SshSession, script: str, patience: float) -> str:
     piece = Piece("relay", script, subject="relay an upload", awaited="an upload from another host")
     frame = session.execute([piece], time.monotonic() + patience).frames["relay"]
     if frame.status:

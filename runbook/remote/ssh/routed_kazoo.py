@@ -35,7 +35,7 @@ class KazooClient(kazoo.client.KazooClient):  # type: ignore[misc]  # kazoo has 
         random.shuffle(members)
         members.sort(key=lambda member: member not in first)
         super().__init__(",".join(members), handler=_Handler(connect), randomize_hosts=False, **options)
-        self._connection._expand_client_hosts = self._members  # kazoo skips names that this machine cannot resolve
+        self._connection._expand_client_hosts = self._list_members  # kazoo skips names that this machine cannot resolve
 
     def leave_member(self) -> None:
         """Continue the session with the next member.
@@ -46,7 +46,7 @@ class KazooClient(kazoo.client.KazooClient):  # type: ignore[misc]  # kazoo has 
             with suppress(OSError):  # kazoo has closed it meanwhile
                 connection.shutdown(socket.SHUT_RDWR)
 
-    def _members(self) -> list[tuple[str, str, int]]:
+    def _list_members(self) -> list[tuple[str, str, int]]:
         return [(host, host, port) for host, port in self.hosts]
 
 

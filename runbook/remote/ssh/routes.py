@@ -72,7 +72,7 @@ def open_connection(address: str, port: int, timeout: float) -> socket.socket:
     Raises OSError as `socket.create_connection` does, whichever the route. Raises TunnelFailed if the route is SSH and
     nothing was learnt about the service.
     """
-    return _open(_table.sites, address, port, timeout)
+    return _connect_by_route(_table.sites, address, port, timeout)
 
 
 def pinned() -> Opener:
@@ -80,7 +80,7 @@ def pinned() -> Opener:
 
     Two sites behind different gateways can have the same addresses. A client of one must not follow `use` to the other.
     """
-    return partial(_open, _table.sites)
+    return partial(_connect_by_route, _table.sites)
 
 
 def open_on_loopback(host: HostParameters, port: int, timeout: float) -> socket.socket:
@@ -89,12 +89,12 @@ def open_on_loopback(host: HostParameters, port: int, timeout: float) -> socket.
 
 
 def open_from_outside(host: HostParameters, port: int, timeout: float) -> socket.socket:
-    """Like `open_connection`, for a host that may be switched off: its own SSH server is not asked.
+    """Connect to a port of a host that may be switched off: directly or from a neighbour, never through its sshd.
 
     Raises OSError if this machine, another host or the gateway tried and failed, and TunnelFailed if none tried.
     """
     if not is_tunnelled(host):
-        return _directly(host.address, port, timeout)
+        return _connect_directly(host.address, port, timeout)
     return open_from_neighbour(host, port, timeout)
 
 
@@ -146,7 +146,8 @@ def route_note(address: str) -> str:
     return " (through SSH)" if through_ssh(address) else ""
 
 
-def _open(sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
+def _connect_by_route(sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
+    """Connect to a service directly or through SSH, as `sites` route it. Raises OSError at once for a dead host."""
     is_named_since = address not in sites.hosts and address in _table.sites.hosts
     if sites.last is None or is_named_since:
         sites = _table.sites
@@ -156,18 +157,18 @@ def _open(sites: _Sites, address: str, port: int, timeout: float) -> socket.sock
             raise OSError(errno.EHOSTUNREACH, f"{target.name} does not answer")
     host = _table.entrance(address, sites)
     if host is None:
-        return _directly(address, port, timeout)
-    return _through_ssh(host, sites, address, port, timeout)
+        return _connect_directly(address, port, timeout)
+    return _connect_through_ssh(host, sites, address, port, timeout)
 
 
-def _directly(address: str, port: int, timeout: float) -> socket.socket:
+def _connect_directly(address: str, port: int, timeout: float) -> socket.socket:
     connection = socket.create_connection((address, port), timeout)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 
 
-def _through_ssh(host: HostParameters, sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
-    """Connect from `host` or, if its SSH server does not try, from the next one that does."""
+def _connect_through_ssh(host: HostParameters, sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
+    """Connect through the tunnel of `host`. If that tunnel fails, try those of its neighbours and its gateway."""
     try:
         return _table.tunnel(host).open(address, port, timeout)
     except TunnelFailed as error:
@@ -251,12 +252,12 @@ class _Table:
             if address in sites.hosts:
                 host, _ = sites.hosts[address]
                 return host if is_tunnelled(host) else None
-            return next(iter(self._tunnelled(sites.last)), None)
+            return next(iter(self._list_tunnelled_hosts(sites.last)), None)
 
     def tunnel(self, host: HostParameters) -> Tunnel:
         login = Login.of(host)
         with self._changing:
-            log_in = partial(self._gateway(login.gateway).connect if login.gateway else connect, login)
+            log_in = partial(self._get_or_add_gateway(login.gateway).connect if login.gateway else connect, login)
             return self._tunnels.setdefault((host.name, login), Tunnel(host.name, log_in))
 
     def detours(self, host: HostParameters, sites: _Sites) -> list[Tunnel]:
@@ -271,22 +272,22 @@ class _Table:
     def through(self, gateway: Login) -> Tunnel:
         name = f"the gateway {gateway.address}"
         with self._changing:
-            return self._tunnels.setdefault((name, gateway), Tunnel(name, self._gateway(gateway).connection))
+            return self._tunnels.setdefault((name, gateway), Tunnel(name, self._get_or_add_gateway(gateway).connection))
 
     def neighbours(self, host: HostParameters, sites: _Sites) -> list[HostParameters]:
         _, site = sites.hosts.get(host.address, (host, sites.last))
         via = Login.of(host).gateway
         with self._changing:
-            others = (other for other in self._tunnelled(site) if other.address != host.address)
+            others = (other for other in self._list_tunnelled_hosts(site) if other.address != host.address)
             return list(islice((other for other in others if Login.of(other).gateway == via), NEIGHBOURS))
 
-    def _tunnelled(self, site: Site | None) -> list[HostParameters]:
+    def _list_tunnelled_hosts(self, site: Site | None) -> list[HostParameters]:
         """Return the hosts of a site that are reached through SSH, those with an open tunnel first."""
         connected = {name for (name, _), tunnel in self._tunnels.items() if tunnel.is_open}
         hosts = filter(is_tunnelled, site.hosts if site else ())
         return sorted(hosts, key=lambda host: host.name not in connected)
 
-    def _gateway(self, login: Login) -> Gateway:
+    def _get_or_add_gateway(self, login: Login) -> Gateway:
         return self._gateways.setdefault(login, Gateway(login))
 
 

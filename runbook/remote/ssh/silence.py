@@ -98,17 +98,17 @@ def recall(subject: str, probe: Probe) -> Silence | None:
     path = _find_path(subject)
     if path is None:
         return None
-    if _read(path) is None:
+    if _read_silence(path) is None:
         return None
     if watcher := _start_watcher(path, probe):
         watcher.join(FIRST_ANSWER)
-    return _read(path)
+    return _read_silence(path)
 
 
 def is_remembered(subject: str) -> bool:
     """Return whether `subject` has a silence. Unlike `recall`, this starts no probe."""
     path = _find_path(subject)
-    return path is not None and _read(path) is not None
+    return path is not None and _read_silence(path) is not None
 
 
 def list_silent_hosts() -> set[str]:
@@ -152,7 +152,7 @@ def _read_all() -> list[Silence]:
     directory = os.environ.get(VARIABLE)
     if not directory:
         return []
-    return list(filter(None, map(_read, Path(directory).glob("*"))))
+    return list(filter(None, map(_read_silence, Path(directory).glob("*"))))
 
 
 def _find_path(subject: str) -> Path | None:
@@ -160,7 +160,7 @@ def _find_path(subject: str) -> Path | None:
     return Path(directory, sha256(subject.encode())) if directory else None
 
 
-def _read(path: Path) -> Silence | None:
+def _read_silence(path: Path) -> Silence | None:
     try:
         if time.time() - path.stat().st_mtime > LIFETIME:
             return None
@@ -181,6 +181,7 @@ def _start_watcher(path: Path, probe: Probe) -> threading.Thread | None:
 
 
 def _forget_at_answer(path: Path, probe: Probe) -> None:
+    """Probe a host at growing intervals, and keep its file fresh. Delete the file when the host answers."""
     interval = PROBE_INTERVAL
     try:
         while path.exists() and not probe():

@@ -116,7 +116,7 @@ def write_stream(
         # Until the script runs, the shell may read ahead, and would take the input for more of the script.
         while not (stream.has_begun or stream.has_ended):
             printed.add(stream.receive(wait=True))
-        is_sent = all(stream.send(frame, printed) for frame in _frames(chunks))
+        is_sent = all(stream.send(frame, printed) for frame in _split_into_frames(chunks))
         channels.end_input(channel)
         for chunk in stream.output():
             printed.add(chunk)
@@ -216,7 +216,7 @@ def _protect_transfer(channel: paramiko.Channel) -> None:
     cast(Transport, channel.get_transport()).protect_transfer(channel)
 
 
-def _frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def _split_into_frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the chunks in frames of about `CHUNK` bytes: each costs the host a process."""
     pending = bytearray()
     for chunk in chunks:
@@ -318,7 +318,7 @@ class _Stream:
             errors = channel.recv_stderr(CHUNK) if channel.recv_stderr_ready() else b""
             data = channel.recv(CHUNK) if channel.recv_ready() else b""
         except channels.BROKEN as error:  # reading also sends: it adjusts the window
-            raise self._cut(reason_of(error)) from error
+            raise self._build_lost_error(reason_of(error)) from error
         if data or BEAT.encode() in errors:
             self._active = time.monotonic()
             self.count(0)
@@ -338,14 +338,15 @@ class _Stream:
         if self.on_stall and has_stalled and cast(Transport, channel.get_transport()).is_answering:
             self.on_stall()
             self._stalled = time.monotonic()
-        return self._unframed(data)
+        return self._strip_framing(data)
 
-    def _unframed(self, data: bytes) -> bytes:
+    def _strip_framing(self, data: bytes) -> bytes:
+        """Return the script's own output in `data`. Store the rest in `_framing`, and track its begin and end."""
         data, self._held = self._held + data, b""
         if not self.has_begun:
             noise, line, data = data.partition(self._begin)
             if not line:
-                self._framing.add(noise if self.has_ended else self._hold(noise))
+                self._framing.add(noise if self.has_ended else self._hold_back_partial_marker(noise))
                 return b""
             self._framing.add(noise + line)
             self.has_begun = True
@@ -355,10 +356,10 @@ class _Stream:
         output, line, rest = data.partition(self._end)
         self._framing.add(line + rest)
         self._is_past_output = bool(line)
-        return output if line else self._hold(output)
+        return output if line else self._hold_back_partial_marker(output)
 
-    def _hold(self, data: bytes) -> bytes:
-        """Return the data without an end that may be the beginning of a line of the framing."""
+    def _hold_back_partial_marker(self, data: bytes) -> bytes:
+        """Return `data` without a tail that may begin a marker line. Keep that tail in `_held` for the next call."""
         start = data.rfind(b"\n", -len(self._begin))
         if start < 0 or not (self._begin.startswith(data[start:]) or self._end.startswith(data[start:])):
             return data
@@ -386,7 +387,7 @@ class _Stream:
             except channels.BROKEN as error:
                 if self._channel.closed:
                     return False
-                raise self._cut(reason_of(error)) from error
+                raise self._build_lost_error(reason_of(error)) from error
             self._active, sent = time.monotonic(), sent + count
         return True
 
@@ -414,7 +415,7 @@ class _Stream:
         if frame is None or frame.status is None:
             self._channel.status_event.wait(self._silence)
             if self._channel.exit_status == -1:
-                raise self._cut("the script ended without an exit status")
+                raise self._build_lost_error("the script ended without an exit status")
             error = self._session.broken_off(self._channel.exit_status & 0xFF, transcript)
             raise explain_failure(self._session, error) or error
         self._status = frame.status
@@ -427,5 +428,5 @@ class _Stream:
     def place(self) -> str:
         return f"{self._session.name}: {self._label}"
 
-    def _cut(self, reason: str) -> HostUnreachable:
+    def _build_lost_error(self, reason: str) -> HostUnreachable:
         return HostUnreachable(f"{self.place}: connection lost after {size(self._done)} ({reason})", "run again")

@@ -85,7 +85,7 @@ class SudoPrompt:
         """Announce that there is a password, and return whether sudo needs it."""
         channels.send(self._channel, "password\n")
         while not (asks := re.search(rf"{_ASKS} (\d+)\n", self._text)):
-            if self.is_granted or not self._receive():
+            if self.is_granted or not self._receive_stderr():
                 return False
         self.pid = int(asks[1])
         return True
@@ -93,14 +93,14 @@ class SudoPrompt:
     def send_password(self, password: str) -> None:
         """Start sudo with the password, and wait until it grants, asks again, or ends."""
         channels.send(self._channel, f"\n{password}\n")
-        while not (self.is_granted or self.asks_again) and self._receive():
+        while not (self.is_granted or self.asks_again) and self._receive_stderr():
             continue
 
     @property
     def _text(self) -> str:
         return self._received.decode("utf-8", "backslashreplace")
 
-    def _receive(self) -> bool:
+    def _receive_stderr(self) -> bool:
         data = self._channel.recv_stderr(1 << 15)
         self._received += data
         return bool(data)

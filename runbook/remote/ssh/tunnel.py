@@ -67,12 +67,12 @@ class Tunnel:
         """
         reused = self.is_open
         try:
-            channel = self._channel(address, port, timeout)
+            channel = self._open_channel(address, port, timeout)
         except TunnelFailed:
             if not reused or self.is_open:
                 raise
-            channel = self._channel(address, port, timeout)  # the connection broke while it was idle
-        return _bridge(channel, self.name, timeout)
+            channel = self._open_channel(address, port, timeout)  # the connection broke while it was idle
+        return _bridge_to_socket(channel, self.name, timeout)
 
     def close(self) -> None:
         """Close the SSH connection, and with it all connections that it carries."""
@@ -80,7 +80,8 @@ class Tunnel:
             self._connection = None
             connection.close()
 
-    def _transport(self) -> Transport:
+    def _ensure_transport(self) -> Transport:
+        """Return the SSH transport, logging in if needed. After a failure, raise TunnelFailed for `RETRY_AFTER` s."""
         with self._opening:
             if not self.is_open and time.monotonic() >= self._retry_at:
                 self.close()
@@ -92,11 +93,12 @@ class Tunnel:
                 raise TunnelFailed(f"SSH to {self.name} failed: {self._failure.message}", self._failure.hint)
             transport: Transport | None = self._connection.transport if self._connection else None
             if transport is None:
-                raise self._lost("it was closed")
+                raise self._build_lost_error("it was closed")
             return transport
 
-    def _channel(self, address: str, port: int, timeout: float) -> paramiko.Channel:
-        transport = self._transport()
+    def _open_channel(self, address: str, port: int, timeout: float) -> paramiko.Channel:
+        """Open a forwarded channel to a port. Raises OSError if the server could not connect, else TunnelFailed."""
+        transport = self._ensure_transport()
         try:
             return transport.forward(address, port, timeout)
         except paramiko.ChannelException as refusal:
@@ -114,9 +116,9 @@ class Tunnel:
             if still_answers(transport):
                 raise TimeoutError(errno.ETIMEDOUT, f"timed out (tried from {self.name}, over SSH)") from None
             transport.close()
-            raise self._lost(reason_of(error)) from error
+            raise self._build_lost_error(reason_of(error)) from error
 
-    def _lost(self, reason: str) -> TunnelFailed:
+    def _build_lost_error(self, reason: str) -> TunnelFailed:
         return TunnelFailed(f"the SSH connection to {self.name} broke: {reason}", "check the network, and run again")
 
 
@@ -138,20 +140,20 @@ class _NearEnd(socket.socket):
 
     def recv(self, size: int, flags: int = 0, /) -> bytes:
         data = super().recv(size, flags)
-        self._check(len(data))
+        self._raise_if_broken(len(data))
         return data
 
     def recv_into(self, buffer: WriteableBuffer, nbytes: int = 0, flags: int = 0) -> int:
         count = super().recv_into(buffer, nbytes, flags)
-        self._check(count)
+        self._raise_if_broken(count)
         return count
 
-    def _check(self, received: int) -> None:
+    def _raise_if_broken(self, received: int) -> None:
         if self.broken and not received:
             raise ConnectionResetError(errno.ECONNRESET, self.broken)
 
 
-def _bridge(channel: paramiko.Channel, name: str, timeout: float) -> socket.socket:
+def _bridge_to_socket(channel: paramiko.Channel, name: str, timeout: float) -> socket.socket:
     """Return a socket whose bytes two threads copy to and from a channel, until either side closes."""
     first, far = socket.socketpair()
     near = _NearEnd(fileno=first.detach())

@@ -94,7 +94,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
 
     names = {"one.test": ["198.51.100.1"], "three.test": [LOST]}
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda name: names.get(name, [])))
-    monkeypatch.setattr(routes, "_directly", directly)
+    monkeypatch.setattr(routes, "_connect_directly", directly)
     monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(cluster.members))
     monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({}, cluster.election, {}, 2))
     monkeypatch.setattr(Registrations, "ask", registrations)

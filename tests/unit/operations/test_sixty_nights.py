@@ -161,7 +161,7 @@ class SimulatedSite:
 
         patch.setattr(reading, "time", SimpleNamespace(time=lambda: self._time))
         patch.setattr(Hosts, "reading", lambda _, name: self._read_host(name))
-        patch.setattr(routes, "_directly", lambda *where: replay._connect(self._scene, *where))
+        patch.setattr(routes, "_connect_directly", lambda *where: replay._connect(self._scene, *where))
         patch.setattr(zookeeper_session, "KazooClient", lambda *_, **__: replay._ReplayedKazoo(self._scene.znodes))
         patch.setattr(replay._ReplayedKazoo, "get_acls", lambda *_: (OPEN_ACL_UNSAFE, None), raising=False)
         patch.setattr(backups, "rebuildable", lambda *_: {"node1": ["ZooKeeper's jar"]})  # rpm was not recorded

@@ -68,8 +68,8 @@ def test_only_the_core_creates_pieces() -> None:
         "remote.engine.step_run.StepRun.begin_change",
         "remote.engine.step_run.StepRun.probe",
         "remote.hosts.Hosts.run.run_on",
-        "remote.ssh.full_disks._measure",
-        "remote.ssh.relay._run",
+        "remote.ssh.full_disks._measure_free_space",
+        "remote.ssh.relay._run_script",
         "remote.ssh.session.SshSession._compute_sha256",
         "remote.ssh.streams._Stream.start",
     }

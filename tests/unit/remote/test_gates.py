@@ -177,7 +177,7 @@ def test_a_typed_approval_needs_the_required_reason(
 
     answers = iter(typed)
     monkeypatch.setattr("builtins.input", lambda prompt: next(answers))
-    assert gate_dialog._typed(REQUEST, require_reason=True) == answer
+    assert gate_dialog._ask_for_typed_answer(REQUEST, require_reason=True) == answer
 
 
 def test_the_answer_is_static_and_escaped() -> None:

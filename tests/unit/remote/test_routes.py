@@ -52,13 +52,13 @@ def fleet(tmp_path: Path) -> Iterator[Fleet]:
 @pytest.fixture
 def direct(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
     """The addresses to which this machine connected without SSH."""
-    addresses, directly = [], routes._directly
+    addresses, directly = [], routes._connect_directly
 
     def watched(address: str, port: int, timeout: float) -> socket.socket:
         addresses.append((address, port))
         return directly(address, port, timeout)
 
-    monkeypatch.setattr(routes, "_directly", watched)
+    monkeypatch.setattr(routes, "_connect_directly", watched)
     return addresses
 
 

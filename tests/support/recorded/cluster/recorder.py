@@ -109,7 +109,7 @@ class _TappedSocket(socket.socket):
 
 
 def _tap_ports(recording: ClusterRecording, patch: pytest.MonkeyPatch) -> None:
-    connect = routes._directly
+    connect = routes._connect_directly
 
     def tapped(address: str, number: int, timeout: float) -> socket.socket:
         port = recording.ports.setdefault(f"{address}:{number}", Port())
@@ -119,7 +119,7 @@ def _tap_ports(recording: ClusterRecording, patch: pytest.MonkeyPatch) -> None:
             port.errno = error.errno or errno.ETIMEDOUT
             raise
 
-    patch.setattr(routes, "_directly", tapped)
+    patch.setattr(routes, "_connect_directly", tapped)
 
 
 def _tap_mysql(recording: ClusterRecording, patch: pytest.MonkeyPatch) -> None:

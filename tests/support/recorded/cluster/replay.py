@@ -46,7 +46,7 @@ def replay(recording: ClusterRecording, patch: pytest.MonkeyPatch, directory: Pa
     patch.setattr(Hosts, "reading", lambda _, name: _facts(recording, name))
     patch.setattr(SshSession, "connect", _no_script)
     patch.setattr(SshSession, "execute", _no_script)
-    patch.setattr(routes, "_directly", partial(_connect, recording))
+    patch.setattr(routes, "_connect_directly", partial(_connect, recording))
     patch.setattr(HTTPConnection, "is_connected", False)
     patch.setattr(zookeeper_session, "KazooClient", lambda *_, **__: _ReplayedKazoo(recording.znodes))
     patch.setattr(MySqlServer, "session", lambda *_: nullcontext(MySqlSession(None, "mysql")))

@@ -249,7 +249,9 @@ def test_a_plan_does_not_take_a_marathon_out_of_reach_for_an_empty_one(
         raise error
 
     handshake = "runbook.services.common.http.routed_pools._PlainConnection.connect"
-    monkeypatch.setattr(handshake if isinstance(error, ssl.SSLError) else "runbook.remote.ssh.routes._directly", fail)
+    monkeypatch.setattr(
+        handshake if isinstance(error, ssl.SSLError) else "runbook.remote.ssh.routes._connect_directly", fail
+    )
     cluster.open("plan", {"web": app()}).deploy_own_apps()
     assert cluster.statuses == {"/web": outcome}
 
