@@ -115,5 +115,5 @@ def _import_own_module(module: str, directory: Path) -> ModuleType:
         inside = [(Path(name), line or 0) for name, line in places if Path(name).is_relative_to(directory)]
         path, line = inside[-1] if inside else (directory.joinpath(*module.split(".")[2:]).with_suffix(".py"), 0)
         message = f"cannot be imported: {type(error).__name__}: {error}"
-        hint = "correct it, or leave its chapter out (--chapters)"
+        hint = "fix this module, or leave its chapter out with --chapters"
         raise ParameterError.of(path, "", message, hint, line=line) from error

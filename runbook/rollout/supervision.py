@@ -89,7 +89,7 @@ class Terms:
         if added := _list_input_paths(site, self.own) - self.listed:
             raise RecordError(f"{min(added)}: added while the rollout was running", hint)
         if loaded.route_hashes(site)["destinations"] != self.destinations:
-            raise RecordError(f"{site.file}: ssh.config leads elsewhere than when the rollout began", hint)
+            raise RecordError(f"{site.file}: the routes in ssh.config changed while the rollout was running", hint)
 
 
 def _list_input_paths(site: Site, own: Iterable[str]) -> frozenset[str]:
@@ -154,7 +154,7 @@ class Supervisor:
                 with connection.makefile("rb") as stream:
                     answer, error = msgspec.json.decode(stream.readline())
         except (OSError, msgspec.DecodeError) as silence:
-            message = "the rollout that started this chapter has ended, and its lock with it"
+            message = "the rollout that started this chapter has ended, and no longer holds the lock"
             raise LockUnavailable(message, "resume the rollout") from silence
         if error:
             name, message, hint = error

@@ -79,7 +79,7 @@ class ChapterRecord:
             return
         site, recorded = self._chapter.site, self._workspace.history.opened["site"]
         if site.name != recorded:
-            message = f"{site.file} describes the site {site.name}, and this record is that of {recorded}"
+            message = f"{site.file} describes the site {site.name}, but this record belongs to {recorded}"
             raise RecordError(message, f"for that site, run: runbook open {site.file}")
 
     def list_completed(self) -> set[str]:

@@ -244,7 +244,7 @@ def test_wrong_order_of_calls_is_an_error(shared: Path) -> None:
     with pytest.raises(chapter.ChapterMisused) as caught, first.section("1.2", "Start"):
         pass
     (shown,) = caught.value._render_traceback_()
-    assert shown.endswith("is closed: run it again from the cell that opens it")
+    assert shown.endswith("is closed: rerun the notebook from the cell that opens the chapter")
     with (
         pytest.raises(chapter.ChapterMisused, match=r"section 1\.2 inside section 1\.1"),
         second.section("1.1", "Connection string"),

@@ -104,7 +104,7 @@ def _build_damage_error(cause: str) -> NoteDamaged:
     """Return the error that reports a damaged state file with this cause."""
     return NoteDamaged(
         f"{fact().path} is damaged: {cause}",
-        "nothing is taken back or reverted because of it; the next change on that host sets it aside",
+        "no rollback or revert uses this file; the next change on that host renames it to changes.json.damaged",
     )
 
 

@@ -55,8 +55,8 @@ def hosts_named(site: Site, names: str | Iterable[str]) -> list[str]:
     wanted = {names} if isinstance(names, str) else set(names)
     known = dict.fromkeys([*(host.name for host in site.hosts), *(role for host in site.hosts for role in host.roles)])
     if unknown := sorted(wanted - known.keys()):
-        message = f"{unknown[0]!r} is no host or role of {site.name}"
-        raise ParameterError([Problem(site.file, 0, "hosts", message, f"name some of: {first(list(known), 30)}")])
+        message = f"{unknown[0]!r} is neither a host nor a role of {site.name}"
+        raise ParameterError([Problem(site.file, 0, "hosts", message, f"use one or more of: {first(list(known), 30)}")])
     return [host.name for host in site.hosts if not wanted or wanted & {host.name, *host.roles}]
 
 

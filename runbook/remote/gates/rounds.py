@@ -53,5 +53,5 @@ def unsteady(subject: str) -> StepFailed:
     """Return the error for a change whose plan or preconditions differed in each of `ROUNDS` rounds."""
     return StepFailed(
         f"{subject}: the state changed {ROUNDS} times between the plan and the change; the change was not made",
-        "wait until the cluster is steady, for instance until no task is restarting, then run it again",
+        "wait until the cluster is steady, for instance until no task is restarting, then repeat this command",
     )

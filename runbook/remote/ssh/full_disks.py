@@ -118,10 +118,12 @@ def _build_disk_full_error(session: SshSession, rooms: Sequence[_Room], cause: s
     """Return the error for the fullest of these directories."""
     host, cause = session.name, cause.removeprefix(f"{session.name}: ")
     if not rooms:
-        return HostDiskFull(f"{host}: No space left: {cause}", f"make room on {host} (df -h; df -i), then run again")
+        return HostDiskFull(
+            f"{host}: No space left: {cause}", f"make room on {host} (df -h; df -i), then repeat this command"
+        )
     room = min(rooms, key=lambda room: (not room.lacks_inodes, room.free))
     command = f"df {'-i' if room.lacks_inodes else '-h'} {quote(room.directory)}"
-    hint = f"make room on that disk of {host} ({command}), then run again"
+    hint = f"make room on that disk of {host} ({command}), then repeat this command"
     if not room.is_below(_NEARLY_FULL) and any(other.directory == DOCKER_ROOT for other in rooms):
         hint += f". {_OWN_FILE_SYSTEM}"
     return HostDiskFull(f"{host}: No space left in {room}: {cause}", hint)

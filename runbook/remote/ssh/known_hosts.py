@@ -242,7 +242,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
             return
         if known.keys and not known.other_port:
             raise HostKeyChanged(
-                f"{login} presents another host key than {login.known_hosts} has: {fingerprint(key)} instead of "
+                f"{login} presents a host key that differs from {login.known_hosts}: {fingerprint(key)} instead of "
                 f"{' or '.join(map(fingerprint, known.keys))}",
                 "find out why first: the host was reinstalled, or someone intercepts the connection; "
                 f"`ssh-keygen -R {login.host_key_name} -f {shlex.quote(str(login.known_hosts))}` removes the old key",

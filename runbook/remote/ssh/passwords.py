@@ -91,7 +91,7 @@ def _count_across_hosts(user: str, password: str) -> Iterator[None]:
             yield
             return
         if len(outcomes) >= MOST_REFUSALS:
-            cause = f"{len(outcomes)} other hosts did not accept it, or did not answer it"
+            cause = f"{len(outcomes)} other hosts did not accept it, or gave no answer"
             raise RefusedElsewhere(f"the password was not sent, because {cause}")
         history.write(_REFUSED)
         yield

@@ -571,7 +571,7 @@ class SshSession:
         if status == BUSY:
             return HostTimeout(
                 f"{self.name}: another script of the runbook is still running there: {noise}",
-                "wait until it ends, or find out on the host what it waits for (ps -ef --forest), then run again",
+                "wait until it ends, or check on the host what it waits for (ps -ef --forest), then repeat this command",
             )
         if transcript.pid is None:
             if self.login.become and (status == SUDO_REFUSED or sudo.is_of_sudo(noise)):
@@ -609,7 +609,7 @@ class SshSession:
         """Return the error for a connection that broke during a script. It says how many pieces had ended."""
         return ConnectionLost(
             f"{self.name}: connection lost after {_describe_completed(transcript)} ({reason})",
-            "run again; completed steps are skipped",
+            "repeat this command; completed steps are skipped",
             transcript,
         )
 
@@ -618,7 +618,7 @@ class SshSession:
         left = f"; process {transcript.pid} may still be running there" if transcript.pid else ""
         return DeadlinePassed(
             f"{self.name} did not finish within its deadline: it ended after {_describe_completed(transcript)}{left}",
-            "check the host (load, disk, a hanging mount), then run again; completed steps are skipped",
+            "check the host (load, disk, a hanging mount), then repeat this command; completed steps are skipped",
             transcript,
         )
 

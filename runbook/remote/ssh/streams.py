@@ -332,7 +332,7 @@ class _Stream:
                 self._arrival.take(1.0)
         if idle > self._silence and not self.has_ended:
             message = f"{self.place}: no progress for {duration(self._silence)} after {size(self._done)}"
-            raise HostTimeout(message, "check the host (load, disk, a hanging mount), then run again")
+            raise HostTimeout(message, "check the host (load, disk, a hanging mount), then repeat this command")
         has_stalled = not self.has_ended and min(idle, time.monotonic() - self._stalled) > STALL
         # In an outage of the network, a script of `on_stall` would time out, which closes the connection.
         if self.on_stall and has_stalled and cast(Transport, channel.get_transport()).is_answering:
@@ -429,4 +429,6 @@ class _Stream:
         return f"{self._session.name}: {self._label}"
 
     def _build_lost_error(self, reason: str) -> HostUnreachable:
-        return HostUnreachable(f"{self.place}: connection lost after {size(self._done)} ({reason})", "run again")
+        return HostUnreachable(
+            f"{self.place}: connection lost after {size(self._done)} ({reason})", "repeat this command"
+        )

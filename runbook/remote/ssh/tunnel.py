@@ -119,7 +119,9 @@ class Tunnel:
             raise self._build_lost_error(reason_of(error)) from error
 
     def _build_lost_error(self, reason: str) -> TunnelFailed:
-        return TunnelFailed(f"the SSH connection to {self.name} broke: {reason}", "check the network, and run again")
+        return TunnelFailed(
+            f"the SSH connection to {self.name} broke: {reason}", "check the network, then repeat this command"
+        )
 
 
 def still_answers(transport: Transport) -> bool:

@@ -78,7 +78,7 @@ def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[En
             raise _build_refusal(message, name, other["record"])
         if here and other.get("terminal") == here != last.get("terminal"):
             raise _build_refusal(
-                "the last plan was made elsewhere, after the one on this terminal", name, other["record"]
+                "the last plan is not from this terminal, which has an older, unapplied plan", name, other["record"]
             )
     if here and last.get("terminal") == "":  # the records of older releases have no such field
         raise _build_refusal("the last plan was made without a terminal, as by cron", name)

@@ -141,7 +141,7 @@ class ReviewedPlan:
             hashes = {name: digest for name, digest in hashes.items() if name not in further}
         planned = self.history.sources_in_effect
         if changed := [name for name in {**planned, **hashes} if planned.get(name) != hashes.get(name)]:
-            message = f"not as in the plan {self.name}"
+            message = f"changed since the plan {self.name}"
             raise ParameterError(Problem(sources.get(name, Path(name)), 0, "", message, AGAIN) for name in changed)
 
     def refuse_other_routes(self, site: Site) -> None:
@@ -151,7 +151,7 @@ class ReviewedPlan:
         """
         is_same_operator = self.history.opened["operator"] == operator()
         if loaded.routes_changed(site, self.history, logins=is_same_operator):
-            message = f"the routes to the hosts are not as in the plan {self.name}"
+            message = f"the routes to the hosts changed since the plan {self.name}"
             raise ParameterError.of(site.file, "ssh.config", message, AGAIN)
 
     def consequences(self, chapter: str) -> frozenset[str]:

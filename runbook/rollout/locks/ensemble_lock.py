@@ -171,7 +171,7 @@ class EnsembleLock:
             port = self._site.zookeeper.client_port
             hint = f"open port {port} of the members for this machine, or set `ssh.tunnel: always`"
             if all(map(routes.is_tunnelled, self._site.having("zookeeper"))):
-                hint = f"check that `ssh -W ADDRESS:{port} HOST` reaches the members, and run again"
+                hint = f"check that `ssh -W ADDRESS:{port} HOST` reaches the members, then repeat this command"
             return LockUnavailable(f"{message}, although the ensemble runs: {evidence}", hint)
         return LockUnavailable(
             f"{message}; whether the ensemble runs is unknown: {evidence}",
@@ -221,7 +221,8 @@ class EnsembleLock:
             self.release()
             if holder is not None and holder.running is False:
                 raise LockHeld(
-                    f"{self._place}: {_describe_holder(holder)}", "run again when its session has ended"
+                    f"{self._place}: {_describe_holder(holder)}",
+                    "wait until its ZooKeeper session has ended, then repeat this command",
                 ) from None
             raise lock_held(self._site.name, holder, self._place) from None
         return f"{self._path}/{lock.node}"

@@ -56,7 +56,9 @@ class LockFiles:
                 raise self._build_held_error(path) from timeout
             except (OSError, NotImplementedError) as error:  # the latter on filesystems without flock
                 reason = getattr(error, "strerror", None) or error
-                raise RecordError(f"{path}: cannot lock the file: {reason}", "remove it if no rollout runs") from error
+                raise RecordError(
+                    f"{path}: cannot lock the file: {reason}", "remove the file if no rollout is running"
+                ) from error
             # Without O_CREAT, which Linux may refuse for other users' files in a world-writable directory.
             with path.open("r+", encoding="utf-8") as opened:
                 opened.write(self._holder.data())
@@ -68,7 +70,7 @@ class LockFiles:
             raise lock_held(self._site.name, read_holder(path), f"lock file {path}") from held
         except OSError as error:
             raise RecordError(
-                f"{path}: cannot lock the file: {error.strerror}", "remove it if no rollout runs"
+                f"{path}: cannot lock the file: {error.strerror}", "remove the file if no rollout is running"
             ) from error
 
     def release(self) -> None:

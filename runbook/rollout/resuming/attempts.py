@@ -107,7 +107,7 @@ class Resumption:
     @property
     def notes(self) -> list[str]:
         """The reasons why all sections must run again; empty if completed ones still count."""
-        reasons = [f"{host} was rebooted, which ends ZooKeeper" for host in self.rebooted]
+        reasons = [f"{host} was rebooted, which stops ZooKeeper" for host in self.rebooted]
         reasons += [f"{name} changed" for name in self.accepted]
         reasons += [f"{name} has changed the site since the last attempt" for name in self.overtaken]
         # An unfinished rollback comes first: the earlier sections would only write the files again.

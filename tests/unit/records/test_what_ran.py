@@ -277,7 +277,7 @@ def test_the_table_of_an_own_command_has_both_ends_of_a_long_output(opened) -> N
 
 
 def test_an_unknown_host_is_refused_before_any_host_is_asked(opened, fleet) -> None:
-    with pytest.raises(ParameterError, match="'node9' is no host or role"):
+    with pytest.raises(ParameterError, match="'node9' is neither a host nor a role"):
         opened().run_command("touch ~/mark", ["node1", "node9"])
     assert not list(fleet.directory.glob("node*/mark"))
 

@@ -131,11 +131,11 @@ def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> No
     assert "not the record of a plan" in refusal("--plan", applied.directory)
     assert "was made without --hosts" in refusal("--plan", plan.directory, "--hosts", "node1")
     cluster.write(*CELLS, number=1)
-    assert "01_gated.ipynb: not as in the plan" in refusal("--plan", plan.directory)
+    assert "01_gated.ipynb: changed since the plan" in refusal("--plan", plan.directory)
     (cluster.directory / "notebooks" / "01_gated.ipynb").unlink()
     cluster.write(CELLS[0])
     cluster.site.write_text(f"{cluster.site.read_text()}# edited\n")
-    assert refusal("--plan", plan.directory).count("not as in the plan") == 2
+    assert refusal("--plan", plan.directory).count("changed since the plan") == 2
     path = plan.directory / journal.NAME
     path.chmod(0o644)
     path.write_text(path.read_text().replace("task-1", "task-2"))

@@ -68,7 +68,7 @@ def test_the_last_plan_is_applied_unless_a_template_changed(cluster: Cluster) ->
     write(template, "edited")
     refused = CliRunner().invoke(main, command)
     assert (refused.exit_code, cluster.things) == (2, ["task-1"])
-    assert "a.j2: not as in the plan" in refused.output
+    assert "a.j2: changed since the plan" in refused.output
     write(template, "reviewed")
     applied = CliRunner().invoke(main, command)
     assert (applied.exit_code, cluster.things) == (0, [])
@@ -149,7 +149,7 @@ def test_a_plan_is_bound_to_the_routes(tmp_path: Path, line: str, same_operator:
         (["one plan here", "two plan here"], True, ""),
         (["one plan here", "one apply here", "two plan here"], False, ""),
         (["one plan here ann@elsewhere", "two plan here"], False, ""),
-        (["one plan here", "one plan other"], True, "made elsewhere"),
+        (["one plan here", "one plan other"], True, "not from this terminal"),
         (["one plan -"], True, "without a terminal"),
         (["one plan here", "one backup -", "two plan here"], False, "is for two, but your plan for one"),
     ],
@@ -178,7 +178,7 @@ def test_last_is_refused_if_another_plan_may_be_meant(
 
 @pytest.mark.parametrize(
     ("sites", "terminal", "refusal"),
-    [("ba", "here", ""), ("abc", "here", "is for a, b, c, but your plan for a, b was"), ("ab", "", "made elsewhere")],
+    [("ba", "here", ""), ("abc", "here", "is for a, b, c, but your plan for a, b was"), ("ab", "", "not from this terminal")],
 )
 def test_the_last_plan_of_a_fleet_has_the_same_rules(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sites: str, terminal: str, refusal: str
