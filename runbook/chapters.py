@@ -61,7 +61,7 @@ MODULES: Mapping[str, str] = {
     "ProveBackup": "runbook.operations.backup.saving",
     "Restore": "runbook.operations.backup.restoring",
 }
-"""The module of each chapter, in the order of the document."""
+"""The module of each chapter, in the order of the 2016 guide."""
 
 __all__ = sorted(MODULES)
 

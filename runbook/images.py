@@ -1,6 +1,6 @@
 """`runbook images save`: pull the images of the parameters and save them as archives, for networks without internet.
 
-As in the document (5.3, 7.1: `docker pull`, `docker save`), but by explicit tags. An archive whose SHA-256
+As in the 2016 guide (5.3, 7.1: `docker pull`, `docker save`), but by explicit tags. An archive whose SHA-256
 matches the parameters is kept. Any other is replaced as soon as the new archive is complete.
 """
 

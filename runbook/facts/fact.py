@@ -67,7 +67,7 @@ class FactUnknown(StepFailed):
     """A decision needs a fact that is unknown, although its host answers."""
 
     def __init__(self, program: str, cause: str) -> None:
-        super().__init__(f"could not ask {program}: {cause}", "repair that on the host, then run this again")
+        super().__init__(f"could not ask {program}: {cause}", "fix this error on the host, then repeat this command")
         self.cause = cause
         self.args = (program, cause)  # the arguments with which pickle and copy call the class
 

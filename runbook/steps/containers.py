@@ -277,7 +277,7 @@ class Container(Restartable):
             raise StepFailed(
                 f"{_get_container_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
                 f"recreate it by hand, or discard these settings and all files inside the container: "
-                f"docker rm -f {_get_container_name(inspected)}, then run this again",
+                f"docker rm -f {_get_container_name(inspected)}, then repeat this command",
             )
         return [word for words in options.values() for word in words or ()]
 

@@ -571,7 +571,7 @@ class SshSession:
         if status == BUSY:
             return HostTimeout(
                 f"{self.name}: another script of the runbook is still running there: {noise}",
-                "wait until it ends, or check on the host what it waits for (ps -ef --forest), then repeat this command",
+                "wait until it ends, or see on the host what it waits for (ps -ef --forest), then repeat this command",
             )
         if transcript.pid is None:
             if self.login.become and (status == SUDO_REFUSED or sudo.is_of_sudo(noise)):

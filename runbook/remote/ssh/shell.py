@@ -14,7 +14,7 @@ random word, the *marker*, so that the output of a login profile or of a piece c
 connection they show how far the script got. The whole script is one function that is called at the end: a shell that
 received only a part of it runs nothing.
 
-The platform of the document is CentOS 7, whose /bin/sh is bash 4.2. Inside `$( )` it parses `case` only if each pattern
+The 2016 guide uses CentOS 7, whose /bin/sh is bash 4.2. Inside `$( )` it parses `case` only if each pattern
 has both parentheses, `(pattern)`, and it drops null strings in the right side of an expansion such as `${x:+'' y}`.
 """
 

@@ -1,6 +1,6 @@
 """`--from` and `--to` as an interval in the order of execution.
 
-The numbers of the document do not give that order: chapter 1 has the sections 2.2.1 and 2.2.2, and 6.3 runs before 6.2.
+The 2016 guide's numbers do not give that order: chapter 1 has sections 2.2.1 and 2.2.2, and 6.3 runs before 6.2.
 Nothing here reads a file or asks a host.
 
     spans = select({"1": ["1.1", "2.2.1", "1.2"], "6": ["6.1", "6.3", "6.2"]}, first="2.2.1", last="6.3")

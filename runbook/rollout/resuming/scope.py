@@ -188,7 +188,7 @@ class Scope:
     def excludes(self, section: str, after: Sequence[str] = ()) -> bool:
         """Return whether a section is outside the range. `after` has the sections that were called before it.
 
-        Without a `span` the order of execution is unknown, and the numbers of the document are compared.
+        Without a `span` the order of execution is unknown, and the numbers of the 2016 guide are compared.
         """
         if self.span is not None:
             return not self.span.includes(section, after)

@@ -148,11 +148,11 @@ class MesosWorkload:
         running = [f"container {name}" for name in self.containers] + [f"process {name}" for name in self.processes]
         if running:
             hint = (
-                "start mesos-slave there, which takes over or ends its tasks, and run this again; or end them by hand"
+                "start mesos-slave there to take over or end its tasks, or end them by hand; then repeat this command"
             )
             return CheckOutcome(False, f"the host still runs {first(running, 5)}", hint=hint)
         if self.problem:
-            return CheckOutcome(False, self.problem, hint="repair that on the host, then run this again")
+            return CheckOutcome(False, self.problem, hint="fix this error on the host, then repeat this command")
         return CheckOutcome(True, "the host has no executor, and no container of Mesos")
 
 

@@ -8,7 +8,7 @@ from runbook.causes import KnownCause
 from runbook.secrets import mask
 from runbook.services.registry import proxy
 
-SOURCE = "messages of dockerd 20.10.24; original manual, 7.5"
+SOURCE = "messages of dockerd 20.10.24; the 2016 guide, 7.5"
 _TRUST = "run section 7.2: it makes Docker on this host trust the registry"
 _NO_LOGIN = r"no basic auth credentials|[Uu]nauthorized|authentication required"
 _NOT_FOUND = r"not found|manifest unknown"

@@ -189,7 +189,7 @@ def lost_storage(hop: Hop, driver: str, *, is_set: bool = False, d_type: str = "
         cause = (
             f"{hop} drops the storage driver {', '.join(lost + unchosen)}, and Docker does not report which one it uses"
         )
-        return Refusal(cause, "start Docker, then run this again")
+        return Refusal(cause, "start Docker, then repeat this command")
     if driver in lost:
         cause = f"{hop} drops the storage driver {driver}, which hides all images and containers"
         return Refusal(cause, f"drain the host, and change the storage driver by hand first ({GUIDE})")
@@ -202,7 +202,7 @@ def lost_storage(hop: Hop, driver: str, *, is_set: bool = False, d_type: str = "
             return Refusal(f"{cause}, and this Docker does not report it", "upgrade to 20.10 first")
     if driver in unchosen and not is_set:
         cause = f"{hop}: the new version does not start on the storage driver {driver} unless that is configured"
-        return Refusal(cause, f'set "storage-driver": "{driver}" in /etc/docker/daemon.json, then run this again')
+        return Refusal(cause, f'set "storage-driver": "{driver}" in /etc/docker/daemon.json, then repeat this command')
     return None
 
 

@@ -211,8 +211,8 @@ class Settings(EditedFile):
             raise StepFailed(
                 f"{self.path}: the lines group.N contain the members {', '.join(sorted(grouped))}, expected "
                 f"{', '.join(sorted(voters))}",
-                "correct group.N and weight.N on every member by hand, so that each voter is in one group; then run "
-                "this again",
+                "correct group.N and weight.N on every member by hand, so that each voter is in one group; then "
+                "repeat this command",
             )
 
     def _edited(self, before: bytes) -> bytes:

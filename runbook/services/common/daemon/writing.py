@@ -170,7 +170,7 @@ def _has_conflicting_flag(name: str, flags: Flags) -> bool:
             continue
         conflict = f"{flags.source.unit} does not start with both --{name} and --{other} ({setting.origin})"
         if current := flags.upcoming.get(name):
-            raise StepFailed(f"{current.origin}: {conflict}", "remove one of them, then run this again")
+            raise StepFailed(f"{current.origin}: {conflict}", "remove one of them, then repeat this command")
         if name not in flags.source.detected:
             raise StepFailed(conflict, f"remove --{other}, or manage this daemon without the runbook")
         return True

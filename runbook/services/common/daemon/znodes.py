@@ -114,7 +114,7 @@ class ZnodeFlag:
         if changes and self.parameter == MARATHON and not self.runs and self.flags.is_computed(self.name):
             raise StepFailed(
                 f"could not determine the znode in --{self.name} of {self.daemon}, which has its state",
-                f"write it as plain text in {self.flags.upcoming[self.name].origin}, then run this again",
+                f"write it as plain text in {self.flags.upcoming[self.name].origin}, then repeat this command",
             )
         if changes and self.is_unknown:
             raise StepFailed(

@@ -66,7 +66,7 @@ def quorum_consequence(before: int, after: int) -> str:
             f"this master has run with quorum {before}, expected {after}: switching to or from single-master mode "
             "loses the registry, and masters with different logs corrupt it",
             "if the registry may be lost (slaves register again; maintenance schedules and quotas are lost), stop all "
-            "masters, move replicated_log away from the work_dir of each, then run this again",
+            "masters, move replicated_log away from the work_dir of each, then repeat this command",
         )
     if abs(before - after) > 1:
         raise StepFailed(
@@ -172,7 +172,7 @@ class WorkDir(File):
             raise StepFailed(
                 f"{self.path} is {before}, expected {desired}; its replica of the registry's log is in {before}",
                 f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
-                f"mv {quote(before)}/replicated_log {quote(desired)}/; then run this again",
+                f"mv {quote(before)}/replicated_log {quote(desired)}/; then repeat this command",
             )
         if before != desired and has_replica(host, desired):
             return replace(change, irreversible=_MOVED_LOG, is_secret=False)

@@ -86,7 +86,7 @@ class MachineState:
         Without `hosts`, the second cannot be proved. Raises HostUnreachable and StepFailed.
         """
         if len(self.connected) > 1:
-            hint = "stop the slave that was started by hand, and end its tasks; then run this again"
+            hint = "stop the slave that was started by hand, and end its tasks; then repeat this command"
             return CheckOutcome(False, f"the host runs several slaves: {', '.join(self.connected)}", hint=hint)
         if self.is_active:
             return CheckOutcome(True, f"its slave is active, with {plural(len(self.tasks), 'task')}")
@@ -113,7 +113,9 @@ class MachineState:
         """Check that DRAIN_AGENT is not in progress: until it ends, the leader refuses REACTIVATE_AGENT."""
         draining = self.drain_state == "DRAINING"
         text = f"the slave is still ending {plural(len(self.tasks), 'task')}" if draining else "no task is being ended"
-        return CheckOutcome(not draining, text, hint="read the log of the slave; run this again when they have ended")
+        return CheckOutcome(
+            not draining, text, hint="read the log of the slave; repeat this command when they have ended"
+        )
 
     @property
     def has_agent_calls(self) -> bool:

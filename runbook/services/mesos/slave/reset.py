@@ -181,7 +181,7 @@ class EndLeftoverTasks(FactStep):
     def _list_executors(self, host: HostFacts) -> Iterator[RunningExecutor]:
         workload = MesosWorkload.read(host)
         if workload.problem:
-            raise StepFailed(workload.problem, "repair that on the host, then run this again")
+            raise StepFailed(workload.problem, "fix this error on the host, then repeat this command")
         return workload.executors(self.work_dirs)
 
     def script(self, change: Change) -> str:

@@ -105,7 +105,7 @@ def start_steps(
     site = site.on(host)
     if forecast.problem:
         message = f"could not determine the effect of the settings: {forecast.problem}"
-        return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
+        return (RefusedSettings(SLAVE, message, "check the host, then repeat this command"),)
     flags = forecast.flags or seen_from(site, host, Flags.unread(flag_source(SLAVE, site)))
     reset = _build_reset_steps(site, forecast)
     if flags.elsewhere and (reset or upgrade):  # both would act on the package's unit, which does not run this slave

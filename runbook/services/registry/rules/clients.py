@@ -34,7 +34,7 @@ UNTRUSTED = KnownCause(
     hint="chapter 7 installs the CA, or lists {address} as insecure. If that needs a restart of Docker, which ends "
     "the containers of {host}, it asks first",
     command=APPLY,
-    source="distribution/distribution#1874; original manual, 7.5.1",
+    source="distribution/distribution#1874; the 2016 guide, 7.5.1",
 )
 UNVERIFIED = KnownCause(
     "docker.registry-unverified",

@@ -117,7 +117,7 @@ WRONG_ANSWER = KnownCause(
     "no valid answer",
     hint="{hint}",
     on_host=_LOG,
-    source="original manual, 8.3.2",
+    source="the 2016 guide, 8.3.2",
     kind=Kind.EFFECT,
 )
 CAUSES = (

@@ -96,7 +96,7 @@ SILENT = KnownCause(
     "the registry does not answer as expected",
     hint="{hint}",
     command="runbook verify SITE --chapters 7",
-    source="original manual, 7.4.3",
+    source="the 2016 guide, 7.4.3",
     kind=Kind.SYMPTOM,
 )
 READ_ONLY = KnownCause(
@@ -113,7 +113,7 @@ NO_DELETIONS = KnownCause(
     "the registry refuses deletions with 405",
     hint="recreate its container with deletion enabled, or set registry.delete_enabled to false",
     command=APPLY,
-    source="original manual, 7.5.2",
+    source="the 2016 guide, 7.5.2",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )

@@ -74,7 +74,7 @@ OTHER_REGISTRY = KnownCause(
     "its variables name another registry",
     hint="replace {container} by one with the variables of the parameters",
     command=APPLY,
-    source="original manual, 8.3.4",
+    source="the 2016 guide, 8.3.4",
 )
 VARIABLES_IGNORED = KnownCause(
     "web-ui.variables-ignored",
@@ -88,7 +88,7 @@ CUT_OFF = KnownCause(
     "it cannot reach the registry",
     hint="allow the containers of {host} to reach {address}",
     on_host="iptables -S",
-    source="original manual, 8.3.2",
+    source="the 2016 guide, 8.3.2",
     kind=Kind.EFFECT,
 )
 NOT_LISTED = KnownCause(
@@ -96,7 +96,7 @@ NOT_LISTED = KnownCause(
     "does not list the registry's repositories",
     hint="read the log of {container}",
     on_host=_LOG,
-    source="original manual, 8.3.2",
+    source="the 2016 guide, 8.3.2",
     kind=Kind.SYMPTOM,
 )
 
