@@ -178,7 +178,11 @@ def test_last_is_refused_if_another_plan_may_be_meant(
 
 @pytest.mark.parametrize(
     ("sites", "terminal", "refusal"),
-    [("ba", "here", ""), ("abc", "here", "is for a, b, c, but your plan for a, b was"), ("ab", "", "not from this terminal")],
+    [
+        ("ba", "here", ""),
+        ("abc", "here", "is for a, b, c, but your plan for a, b was"),
+        ("ab", "", "not from this terminal"),
+    ],
 )
 def test_the_last_plan_of_a_fleet_has_the_same_rules(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sites: str, terminal: str, refusal: str
