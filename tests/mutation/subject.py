@@ -12,7 +12,7 @@ ARITHMETIC = (
     "services/mesos/master/checks.py is_one_step _check_restart _check_remaining_quorum can_stop _count_other_voters "
     "_check_start _check_master_count can_spare_silent",
     "operations/drain/quorums.py can_do_without",
-    "operations/members/transition.py _unsafe_ensemble _unsafe_masters",
+    "operations/members/transition.py _find_unsafe_ensemble_changes _find_unsafe_master_changes",
     "site/schema.py quorum",
 )
 """The functions that count voters, or compare such a count with a quorum."""
@@ -27,7 +27,7 @@ AREAS = {
         "services/mesos/master/guards.py",
         "services/marathon/daemon/checks.py can_spare is_back order",
         "operations/members/masters.py",
-        "operations/members/transition.py stages check_id _unsafe _unsafe_ids",
+        "operations/members/transition.py stages check_id _find_unsafe_changes _find_unsafe_ids",
         "remote/engine/rolling.py",
     ),
     "rollback": (
