@@ -162,9 +162,13 @@ class DataSurvey:
     def _account_for_containers(self, name: str, app: App) -> list[str]:
         """Describe what the app's running containers mount beyond its definition. Add missing data to `lacks`."""
         names = host_names(self._hosts.site)
-        running = {names.get(task.host) for task in MarathonApp.of(app).tasks if task.may_run and task.host}
+        slaves = {task.host for task in MarathonApp.of(app).tasks if task.may_run and task.host}
+        for slave in sorted(slave for slave in slaves if slave not in names):
+            reason = "it runs on this slave, which matches no host of the parameters; add the slave to `hosts`"
+            self.lacks[f"data {slave}:mounts of {name}"] = reason
+            self._incomplete.add(name)
         unsaved = []
-        for host in sorted(filter(None, running)):
+        for host in sorted({names[slave] for slave in slaves if slave in names}):
             if host in self._unreachable:
                 continue  # its directories are in `lacks`
             try:

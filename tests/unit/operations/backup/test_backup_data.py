@@ -184,6 +184,17 @@ def test_unknown_mounts_make_the_backup_partial(
     assert list(saved(part, tmp_path / "store").manifest.health("data").lacks) == ["data node1:mounts of /wiki"]
 
 
+def test_a_task_on_an_unknown_slave_makes_the_backup_partial(
+    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("runbook.operations.backup.data.saving.host_names", lambda site: site.names)
+    run_container(server, app)
+    app["tasks"].append({"id": "wiki.2", "host": "stranger"})
+    manifest = saved(part, tmp_path / "store").manifest
+    assert list(manifest.health("data").lacks) == ["data stranger:mounts of /wiki"]
+    assert (manifest.complete, manifest.parts["data"]["apps"]) == (False, [])
+
+
 def test_settings_that_mysql_mounts_are_named(part: DataPart, app: dict[str, Any], server: SshServer) -> None:
     app["container"]["volumes"][0]["hostPath"] = part.site.mysql.volume
     passwords = {"Source": "/etc/runbook/mysql", "Destination": "/run/runbook", "RW": False}
