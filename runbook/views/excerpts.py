@@ -17,7 +17,7 @@ _RELEVANT = re.compile(
 _WARNING = re.compile(r"^W\d{4} |(?<!')\bWARN(ING)?\b", re.IGNORECASE)
 _ROUTINE = re.compile(
     r"^\s|^$|^I\d{4} |(^| )INFO |level=info|Exiting JVM with code|Check failure stack trace"
-    r"|Failed to get event.*transport is closing"
+    r"|Failed to get event.*transport is closing|containerd: deleting container"
 )
 """Stack frames, usage, lines of the level INFO, what ZooKeeper and glog add to a fatal error, and Docker to a stop."""
 _OF_SYSTEMD = re.compile(r'^Job for |^See "systemctl |^\S \S+\.service\b|^TriggeredBy: |^Hint: | systemd\[1\]: ')
@@ -25,8 +25,9 @@ _SYSLOG_PREFIX = re.compile(r"^\w{3} [ \d]\d \d\d:\d\d:\d\d \S+ [^\s:]+: ?")
 
 
 def notable(lines: Iterable[str]) -> list[str]:
-    """Return each line of a log once, except for those that every run has."""
-    return [line for line in dict.fromkeys(lines) if not _ROUTINE.search(line)]
+    """Return each line of a log once, at its last place, except for those that every run has."""
+    newest_first = dict.fromkeys(reversed(list(lines)))
+    return [line for line in reversed(newest_first) if not _ROUTINE.search(line)]
 
 
 def evidence(*logs: str) -> str:

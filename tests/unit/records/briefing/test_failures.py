@@ -350,6 +350,18 @@ def test_evidence_is_of_systemd_only_if_the_program_is_silent():
     assert evidence("Jan 01 17:44:18 node1 a[7]: bad level", status) == "bad level"
 
 
+@pytest.mark.parametrize(
+    ("at_stop", "at_start"),
+    [
+        ('level=error msg="cannot unmount"', "Unable to parse logging level: loud"),
+        # As recorded from Docker 1.11.1, at each stop with containers.
+        ('level=error msg="containerd: deleting container" error="wait: no child processes"', "bad level"),
+    ],
+)
+def test_evidence_is_of_the_failed_start_and_not_of_the_stop_before(at_stop, at_start):
+    assert evidence(f"Jan 04 22:26:54 node1 docker[18341]: {at_start}", f"{at_stop}\n{at_start}") == at_start
+
+
 @pytest.mark.parametrize("directory", all_of(Path(__file__).parents[3] / "payloads" / "records"), ids=lambda d: d.name)
 def test_records_of_earlier_formats(directory):
     history = history_of(directory)
