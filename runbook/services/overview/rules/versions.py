@@ -40,7 +40,7 @@ UNFIT = _define_risk("unfit", "an installed version is unfit", "{hint}")
 UNFINISHED = _define_risk(
     "restart-pending",
     "an upgrade is unfinished",
-    "apply chapters 2 to 4, which restart the daemon",
+    "apply chapters 2 to 4, which finish the upgrade",
     "2-4",
     Severity.WARNING,
 )
