@@ -70,7 +70,7 @@ class DockerHosts(ChapterWithApps):
         self._chapter_run.use_site(self.site_with_reverted)
 
     def site_with_reverted(self) -> Site:
-        """Return the site with the former values of the settings whose lines were deleted.
+        """Return the site with the former values of deleted settings. An apply also prunes the hosts' state files.
 
         The flags of the slaves count too, because 5.2 runs the steps of chapter 3.
         """
@@ -269,7 +269,9 @@ class DockerHosts(ChapterWithApps):
 
     @cached_property
     def _image_with_shell(self) -> str | None:
-        """An image of the slaves that can run the temporary app; that of MySQL only if no other can."""
+        """The first image of all slaves in which a trial `docker run` finds sh, date and sleep; MySQL's is
+        tried last.
+        """
         slaves = self.members.having("mesos_slave")
         if (host := next(iter(slaves), None)) is None:
             return None
@@ -283,7 +285,7 @@ class DockerHosts(ChapterWithApps):
         return list(map(MarathonTask.of, placed_tasks(self.site, self._name))) if self._has_marathon else []
 
     def _read_tasks_if_known(self) -> list[MarathonTask] | None:
-        """Return the app's tasks, or None if Marathon does not answer; in apply mode its error is raised."""
+        """Return the app's tasks. If Marathon does not answer, record that and return None; an apply raises instead."""
         try:
             return self._read_tasks()
         except ServiceError as error:
@@ -294,13 +296,16 @@ class DockerHosts(ChapterWithApps):
         return client.container_records(self.members.examine(client.containers_on))
 
     def _read_last_lines(self, tasks: list[MarathonTask]) -> dict[client.ContainerRecord, str]:
+        """Return the last log lines of the running containers of these tasks, read from their hosts."""
         ids = {task.id for task in tasks}
         return client.last_lines(
             self.members, [container for container in self._list_containers() if container.task in ids]
         )
 
     def _check_app(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
-        """Run a check of the app. On a site without Marathon it does not apply."""
+        """Record the check `probe` of the app; the temporary app is started for it. Without Marathon it does
+        not apply.
+        """
         if not self._has_marathon:
             return self.check(name, lambda: CheckOutcome.not_applicable(NO_MARATHON))
         if self._name == self.APP:
@@ -309,6 +314,7 @@ class DockerHosts(ChapterWithApps):
         return self._prove(name, partial(self._probe_temporary_app, probe), deadline, also=[temporary.IMAGE_TRIAL])
 
     def _probe_temporary_app(self, probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+        """Start the temporary app unless it runs. Return why that failed, or else the outcome of `probe`."""
         running = self._start_temporary_app()
         if not running.holds:
             return running

@@ -68,8 +68,8 @@ class MarathonTasks:
         except ServiceError as error:
             return cls(problem=error.message)
         names, addresses = host_names(site), {host.name: host.address for host in site.hosts}
-        spelled = {task["host"]: addresses.get(names.get(task["host"], ""), task["host"]) for task in tasks}
-        return cls.read(apps, [task | {"host": spelled[task["host"]]} for task in tasks])
+        address_by_hostname = {task["host"]: addresses.get(names.get(task["host"], ""), task["host"]) for task in tasks}
+        return cls.read(apps, [task | {"host": address_by_hostname[task["host"]]} for task in tasks])
 
     @classmethod
     def read(cls, apps: list[dict[str, Any]], tasks: list[dict[str, Any]]) -> MarathonTasks:
@@ -117,7 +117,9 @@ class DockerSnapshot:
         return outcome
 
     def works(self, hosts: Hosts, host: HostParameters) -> CheckOutcome:
-        """Check that a host has recovered after a rollback. If Marathon was silent before, its tasks are ignored."""
+        """Check that a host has recovered after a rollback: `recovered`, but without tasks if Marathon was silent
+        before.
+        """
         if not self.tasks.problem:
             return self.recovered(hosts, host)
         now = daemon_states(hosts.only(host.name))[host.name]
@@ -132,8 +134,10 @@ class DockerSnapshot:
         if not outcome.holds or now.awaited is None:
             return outcome
         # An app that lacked tasks before this run restarted the host need not have all of them afterwards.
-        is_own = self.daemons[host.name].awaited is None and not self.tasks.problem
-        if missing := _describe_missing_workload(now, now.awaited, ask, self.tasks.running if is_own else None):
+        is_restart_of_this_run = self.daemons[host.name].awaited is None and not self.tasks.problem
+        if missing := _describe_missing_workload(
+            now, now.awaited, ask, self.tasks.running if is_restart_of_this_run else None
+        ):
             hint = (
                 f"see `docker ps -a` and `docker logs` on {host.name}, and Marathon's deployments; "
                 f"if this is intended, remove {AWAITED} there"
@@ -168,7 +172,7 @@ class DockerSnapshot:
         return self._check_tasks_replaced(host, ask())
 
     def _check_tasks_replaced(self, host: HostParameters, tasks: MarathonTasks) -> CheckOutcome:
-        """Check that Marathon runs as many `tasks` as before, without those that the restart on `host` ended."""
+        """Check that Marathon lists none of the earlier tasks of `host`, and runs as many of each app as before."""
         if tasks.problem:
             return CheckOutcome(False, f"Marathon does not answer: {tasks.problem}")
         if listed := self.tasks.at.get(host.address, frozenset()) & tasks.at.get(host.address, frozenset()):

@@ -140,7 +140,10 @@ class DockerRestart:
             )
 
     def obstacles(self, given_up: Callable[[str], bool] = lambda entry: False) -> list[str]:
-        """Return a text for each harmful effect of a restart. Raises StepFailed if Docker cannot be read."""
+        """Return the harm of a restart: lost options, new ones that end tasks or hide data, or one set twice.
+
+        Raises StepFailed if Docker cannot be read.
+        """
         self.launch.require_known()
         process = self.launch.process
         if process is None or not self.is_read:
@@ -184,10 +187,10 @@ class DockerRestart:
         change = self.guarded(change, given_up)
         if change.after_crash or drop_in not in self.launch.unit_files:
             return change
-        bare = DockerRestart(self.host, replace(QUERY, without=drop_in).read(self.host))
-        bare.launch.require_known()
-        dropped = bare._find_dropped_options(given_up)
-        if vital := [option for option in (*dropped, *bare._find_gained_options()) if _is_vital(option)]:
+        without_drop_in = DockerRestart(self.host, replace(QUERY, without=drop_in).read(self.host))
+        without_drop_in.launch.require_known()
+        dropped = without_drop_in._find_dropped_options(given_up)
+        if vital := [option for option in (*dropped, *without_drop_in._find_gained_options()) if _is_vital(option)]:
             raise StepFailed(
                 f"Docker is not restarted: its process and its unit differ in {describe_options(vital)}",
                 f"correct the unit; or drain the host, remove {drop_in}, and restart Docker by hand",
@@ -208,6 +211,11 @@ class DockerRestart:
         return _parse_options(self.launch.next_start.arguments) if self.launch.next_start else []
 
     def _is_option_kept(self, name: str, value: str) -> bool:
+        """Return whether the next start still has this option of the process, in its command or in daemon.json.
+
+        The candidate None stands for an option that was not found. It counts as kept if the next command cannot be
+        fully predicted, and no file of the unit has changed since the process started.
+        """
         if (name, value) == ("--host", "fd://"):  # the default socket takes its place
             return True
         upcoming = [*self.next_options, *_convert_to_options(self.settings.content)]
@@ -215,7 +223,7 @@ class DockerRestart:
         return any(self.launch.keeps(value, other) for other in (*candidates, None))
 
     def _find_gained_options(self) -> list[DaemonOption]:
-        """Return the options of the next start that the running Docker lacks, except those of a packaged unit."""
+        """Return the next start's options that the process lacks, except a packaged unit's. Raises FactUnknown."""
         reported = self.settings.reported
         current = [
             *_parse_options(self.launch.process.arguments if self.launch.process else ()),

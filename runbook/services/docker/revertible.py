@@ -23,6 +23,7 @@ class RevertibleDaemonJson(Revertible):
         return _flatten_members(self.site.declared(self.host, "docker"))
 
     def current(self, facts: HostFacts) -> Mapping[str, Any]:
+        """Return the settings in the host's daemon.json, by flattened name. Raises StepFailed if it is invalid."""
         file = DaemonJson.of_file(text_of(facts, SETTINGS) or "", {})
         if file.invalid:
             raise StepFailed(file.invalid)
@@ -35,6 +36,7 @@ class RevertibleDaemonJson(Revertible):
         return [SETTINGS]
 
     def as_parameters(self, values: Mapping[str, Any], current: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Return flattened `values` as `settings`: each member joins its declared object; an emptied object is None."""
         declared, upcoming = self.site.declared(self.host, "docker"), {**current, **self.declared(), **values}
         parameters: dict[str, Any] = {}
         for name, value in values.items():

@@ -82,7 +82,7 @@ class DaemonJson:
 
     @classmethod
     def of(cls, host: HostFacts, declared: Mapping[str, Any] | None = None) -> DaemonJson:
-        """Read a host. Raises FactUnknown, unless only Docker does not answer."""
+        """Read daemon.json and compare it with `docker info`. Raises FactUnknown, unless only Docker is silent."""
         daemon = docker_daemon(host)
         if daemon and reads_other_file(daemon):
             file = cls()
@@ -167,6 +167,7 @@ class SettingsInUse(FactStep, ReportOnlyStep):
         return (Unit(UNIT), FileText(SETTINGS))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return a report if daemon.json is invalid, or has undeclared settings that await a restart; else None."""
         settings = DaemonJson.of(host, self.declared)
         if settings.invalid:
             return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)

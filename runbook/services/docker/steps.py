@@ -84,6 +84,11 @@ class DockerPackage(Package):
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the installation, or the upgrade with its gates; None if the version is right.
+
+        A Docker without a package is only reported. Raises StepFailed for an unsupported version or an unsafe
+        replacement.
+        """
         # The version must be known to be judged, whatever is pending.
         name, installed = installed_docker(host, self.name) or (self.name, "")
         if not installed and (report := instead_of_installing(host, self.name, self.version, DOCKER)):
@@ -108,7 +113,11 @@ class DockerPackage(Package):
         return change
 
     def _plan_upgrade(self, change: Change, hop: Hop, name: str, host: HostFacts) -> Change:
-        """Return the replacement of the installed package `name`, with its gates."""
+        """Return `change`, the replacement of the installed package `name`, with the gates of upgrade and restart.
+
+        Raises StepFailed if images or settings would be lost. If Docker's settings are unknown, the change gets the
+        action `refuse`, at which an apply fails.
+        """
         docker, workload = DockerRestart.of(host), Workload.of(host)
         docker.refuse_daemons()
         driver, d_type = storage_driver(host)
@@ -133,6 +142,7 @@ class DockerPackage(Package):
         return replace(docker.guarded(replace(change, actions=("restart",))), actions=change.actions)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the package's preconditions, or one that always fails if the plan has the action `refuse`."""
         if "refuse" not in change.actions:
             return super().preconditions(host, change)
         outcome = CheckOutcome(False, change.summary, hint="check the host, then repeat this command", final=True)
@@ -158,6 +168,7 @@ class DockerUnit(PackagedDaemon):
         return (SETTINGS, *launch.files) if launch.process else ()
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
+        """Plan a start if Docker is down, else a restart: gated unless all running containers ran before the change."""
         if not self.read_daemon(host).instance:
             return Change("start", actions=("restart",), after_crash=True)
         change, workload = Change("restart", actions=("restart",)), Workload.of(host)
@@ -199,6 +210,10 @@ class DockerService(DockerUnit):
         return due | {"process, options": (options[0], f"{options[1]} (its unit)")}
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the start, restart or stop, with gates for the containers that it ends and the settings it activates.
+
+        If none is due, only report any harm of the next start. Raises StepFailed if a restart would do that harm.
+        """
         change = super().plan_on(host, pending)
         docker = DockerRestart.of(host, self.declared)
         if self.running:
@@ -260,7 +275,7 @@ def service(site: Site) -> DockerService:
 
 
 def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:
-    """Return the steps that report drift, write the `settings` of a host, and run Docker with them."""
+    """Return the steps that report drift, correct permissions, write a host's `settings`, and run Docker with them."""
     site = site.on(host)
     declared, daemon = site.declared(host, "docker"), service(site)
     if not declared:
@@ -280,7 +295,7 @@ def packaged_unit(site: Site) -> PackagedUnit:
 
 
 def drift(site: Site, declared: Mapping[str, Any] | None = None) -> tuple[Step, ...]:
-    """Return the steps that report changes to Docker's units and settings, and insecure permissions."""
+    """Return the steps that report edits of Docker's units and settings, and correct owners and modes of `PATHS`."""
     package, allowed = site.docker.package, site.docker.allowed_drop_ins
     return (
         replace(packaged_unit(site), command=DOCUMENTS_COMMAND),

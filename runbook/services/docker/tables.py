@@ -209,6 +209,7 @@ def containers_table(hosts: Hosts, tasks: Sequence[MarathonTask] | None) -> Tabl
 
 
 def _describe_container_state(name: str, task: str | None, states: Mapping[str, str] | None) -> str:
+    """Return a container's `state` cell. `states`: those of the app's tasks by id; None if Marathon is silent."""
     if task is None:
         return "⚠ named by Mesos, but without a task" if name.startswith(TASK_PREFIX) else "– not started by Mesos"
     if states is None:

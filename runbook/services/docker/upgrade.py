@@ -96,6 +96,7 @@ class _UpgradedUnit:
             raise StepFailed(message, "remove that line: `systemctl cat docker` shows its file")
 
     def refuse_hosts_set_twice(self) -> None:
+        """Raise StepFailed if the new package's command has -H while daemon.json sets `hosts`."""
         gets_host_option = self.hop.desired not in _WITHOUT_SOCKET and not self.keeps_command
         if gets_host_option and self.docker.settings.content.get("hosts"):
             message = f"{self.hop}: the new unit has -H, and Docker does not start if {SETTINGS} also sets hosts"

@@ -99,6 +99,7 @@ class Workload:
         return TaskListing(str(self), tuple(map(self._describe_container, self.containers)), "the containers below")
 
     def _describe_container(self, container: str) -> AffectedTask:
+        """Return a container's row for a gate: its name, its app if it is a task, and the data that it keeps."""
         app, data = self.apps.get(container, ""), self.data.get(container)
         is_task = bool(app) or container.startswith(TASK_PREFIX)
         fate = "the data stays on that host" if is_task and data else ""

@@ -61,6 +61,11 @@ class DeclaredDockerSettings(JsonMembers):
         return (*super().needed_facts, *QUERY.needed_facts)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the edit of daemon.json, with the gates of the restart that will follow; None if nothing differs.
+
+        Raises StepFailed for a key that Docker lacks or that conflicts, or if that restart would be refused. The edit
+        is irreversible if Docker has never run with the values that it replaces.
+        """
         edit = super().plan_on(host, pending)
         if edit is None or edit.content is None or ANYTHING in pending:  # only the installed Docker can be judged
             return edit

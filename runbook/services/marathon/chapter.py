@@ -104,12 +104,12 @@ class MarathonChapter(ChapterWithApps):
         return self.hosts("marathon").for_daemons()
 
     def examine_site(self) -> None:
-        """Refuse a Marathon in a container, and switch the run to the site with reverted settings."""
+        """Raise if Marathon runs in a container. The run then uses `site_with_reverted`."""
         refuse_containers(self.members.selected(), "marathon")
         self._chapter_run.use_site(self.site_with_reverted)
 
     def site_with_reverted(self) -> Site:
-        """Return the site with the former values of the settings whose lines were deleted."""
+        """Return the site with the former values of deleted settings. An apply also prunes the hosts' state files."""
         members, allowed = self.members.selected(), self.site.marathon.allowed_flags
         settings = [
             RevertibleFlags(
@@ -222,6 +222,7 @@ class MarathonChapter(ChapterWithApps):
     def _bind_host_flags(
         self, start: Callable[[HostParameters, Flags], Sequence[Step]]
     ) -> Callable[[HostParameters], Sequence[Step]]:
+        """Read Marathon's flags on all its hosts. Return a function that gives `start(host, flags)`, or a refusal."""
         masters = mesos_flags(MASTER, self.site)
         return steps_by_host(steps.flag_source(self.site), self.members, start, {"mesos_master": masters})
 
@@ -232,7 +233,9 @@ class MarathonChapter(ChapterWithApps):
         return can_spare(self.members, host, self._ask_during_restart())
 
     def _ask_during_restart(self) -> Instances:
-        """Return the state of all instances during section 4.2, which may yet correct the leader's hostname."""
+        """Ask all instances and ZooKeeper for their state, passing as `renamable` the hosts whose hostname
+        4.2 writes.
+        """
         selected = [host.name for host in self.members.managed().selected()]
         renamable = [name for name in selected if "hostname" not in found_flags(self.site, name, "marathon")]
         return Instances.ask(self.site, renamable=renamable)
@@ -377,8 +380,8 @@ class MarathonChapter(ChapterWithApps):
             return self._crash_temporary_app(again)
         claim = f"a task of {app_id(name)} that crashes comes back"
         remembered = self._remembered(claim, self._find_declared_app(name), again)
-        if off := why_off(self.site, remembered.again):
-            return self.check(claim, lambda: CheckOutcome.not_applicable(off))
+        if why_disabled := why_off(self.site, remembered.again):
+            return self.check(claim, lambda: CheckOutcome.not_applicable(why_disabled))
         if self.mode is not Mode.VERIFY and (reason := remembered.why_not_due()):
             return self.check(claim, lambda: CheckOutcome.not_evaluated(reason, routine=remembered.has_passed))
         if self.mode is Mode.PLAN:
@@ -447,12 +450,15 @@ class MarathonChapter(ChapterWithApps):
         return outcome
 
     def _probe_znode_sizes(self) -> CheckOutcome:
+        """Check that each znode of Marathon is below 400 KB. In a plan, raise ServiceError if no Marathon answers."""
         if self.mode is Mode.PLAN:
             with Marathon.of(self.site) as marathon:
                 marathon.info()  # raises if there is no Marathon yet, and so no data
         return StoredState.ask(self.site).within_limit()
 
     def _build_package_step(self, member: HostParameters) -> Rpm:
+        """Return the step that installs a host's RPM. An upgrade requires that the leader comes last."""
+
         def leader_last(host: str, _: Change) -> Sequence[Precondition]:
             return [Precondition(f"{host} does not lead older instances", lambda: self._check_upgrade_order(host))]
 
@@ -476,7 +482,10 @@ class MarathonChapter(ChapterWithApps):
     def _build_start_steps(
         self, host: HostParameters, flags: Flags, upgrade: bool = False, awaiting: Collection[str] = ()
     ) -> Sequence[Step]:
-        """Return the steps of one instance. `awaiting`: the hosts whose package of Mesos is still to be replaced."""
+        """Return the steps that configure and start one instance, after that of its package in an upgrade or a plan.
+
+        `awaiting`: the hosts whose package of Mesos is still to be replaced.
+        """
         installation: list[Step] = []
         if upgrade:
             installation.append(OwnUnit(flags.source))
@@ -486,6 +495,7 @@ class MarathonChapter(ChapterWithApps):
         return (*installation, *start)
 
     def _deploy_definition(self, app: App) -> ApplyResult:
+        """Plan, apply or verify an app. With drills on, the demonstration `hello` keeps its number of instances."""
         is_hello = app["id"] == app_id(HELLO) and app_chapters.is_demonstration(HELLO, app)
         is_scaled = is_hello and self.site.improvements.drills
         return self._run_app_step(DeployedApp(self.site, app, keep_instances=is_scaled, gated=True))
@@ -519,6 +529,7 @@ class MarathonChapter(ChapterWithApps):
         return isinstance(name, _Demonstration) and not app_chapters.demonstrates(self.site, name)
 
     def _has_own_hello(self) -> bool:
+        """Ask Marathon whether it has an app `hello` that is not the demonstration; False during an election."""
         try:
             with Marathon.of(self.site) as marathon:
                 app = marathon.find(HELLO)
@@ -571,6 +582,9 @@ class MarathonChapter(ChapterWithApps):
             return CrashDrill.of(marathon.app(name), host_names(self.site))
 
     def _build_crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
+        """Return the gate request for the kill, if any. For an app without data, it may be worded as the plan
+        had it.
+        """
         if drill is None:
             return []
         request = drill.request(self.site)
@@ -579,7 +593,7 @@ class MarathonChapter(ChapterWithApps):
         return [as_reviewed(self.hosts().approval, request, CrashDrill.request_before_deployment(drill.app["id"]))]
 
     def _foresee_crash(self, name: str) -> None:
-        """Record the gate that the drill will meet in apply mode."""
+        """Record the gate that the drill will meet in an apply; only warn if Marathon or the app prevents that."""
         if app_id(name) in self._pending:
             requests = [CrashDrill.request_before_deployment(name)]
         else:
@@ -592,13 +606,14 @@ class MarathonChapter(ChapterWithApps):
             self.hosts().approval.expect(request)
 
     def _fetch_tasks(self, name: str) -> tuple[pd.DataFrame, str]:
-        """Return the tasks of an app, and the reason if they are unknown."""
+        """Return an app's tasks and ''. If Marathon fails, record that and return none and why; an apply raises."""
         try:
             return tasks_table(placed_tasks(self.site, name)), ""
         except ServiceError as error:
             return tasks_table([]), record_unavailable(self.mode, error)
 
     def _probe_lost_hosts(self, silent: Sequence[str]) -> CheckOutcome:
+        """Ask Mesos and Marathon, and check that no slave's host is lost. `silent`: the hosts without SSH."""
         registrations = Registrations.ask(self.site)
         if registrations.problem is not None:
             return CheckOutcome.of_error(registrations.problem)

@@ -211,7 +211,7 @@ class Marathon(HttpClient):
         return [with_results(app, health) if lacks_results(app) else app for app in apps]
 
     def with_task_definitions(self, app: App) -> App:
-        """Return an app in which each outdated task has its `DEFINITION`.
+        """Return `app`, with each outdated task's own definition fetched into its key `DEFINITION` (None if gone).
 
         Such a task may use other volumes than those in the app's current definition.
         """
@@ -333,7 +333,7 @@ class Marathon(HttpClient):
         raise errors[0]
 
     def _order_leader_first(self) -> list[str]:
-        """Return the names of the instances: the leader, if it is known, then the one that answered last."""
+        """Ask for the leader, and return all instances' names: the leader first, then the one that answered last."""
         leader = None
         if len(self.instances) > 1:
             with suppress(ServiceError):  # the request for the stream reports why no instance answers
@@ -382,7 +382,7 @@ class Marathon(HttpClient):
     # changes
 
     def put(self, desired: App, *, force: bool = False, keep_instances: bool = False) -> AppChange:
-        """Create the app, or change it if it differs from the desired definition.
+        """Create the app, update it if it differs, or restart it if only its tasks are outdated. It does not wait.
 
         With `keep_instances` an existing app keeps its number of instances. Raises AppLocked if another deployment
         prevents the change; `force` cancels that deployment.
@@ -482,7 +482,7 @@ class Marathon(HttpClient):
         return answer
 
     def _send_once(self, method: str, path: str, body: object, query: Mapping[str, bool | list[str] | None]) -> Answer:
-        """Send a request to one instance after the other until one answers, and return the answer.
+        """Send a request to each instance until one answers, make that one `_preferred`, and return its answer.
 
         The instance that answered last is asked first. If an instance or its leader does not answer, a GET is always
         retried on the next instance; a change is retried only if it cannot have reached a leader.
@@ -506,12 +506,15 @@ class Marathon(HttpClient):
         if len(errors) == 1:
             raise errors[0]
         # an instance without a leader, or one that may run but cannot be asked, explains more than one that is down
-        telling = (error for kind in (ELECTING, TlsFailed, TunnelFailed) for error in errors if isinstance(error, kind))
-        worst = next(telling, errors[-1])
+        informative_errors = (
+            error for kind in (ELECTING, TlsFailed, TunnelFailed) for error in errors if isinstance(error, kind)
+        )
+        worst = next(informative_errors, errors[-1])
         messages = join_failures([error.message for error in errors])
         raise type(worst)(f"no instance of Marathon answers: {messages}", worst.hint, answer=worst.answer)
 
     def _fetch_view(self, name: str, endpoint: Endpoint) -> InstanceView:
+        """Ask one instance for `/v2/info`, and return its report. An error is not raised, but becomes its `problem`."""
         try:
             info = self._parse_object(ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
@@ -521,6 +524,7 @@ class Marathon(HttpClient):
 
     @staticmethod
     def _parse_object(answer: Answer, *needed: str) -> Json:
+        """Return the JSON object of an answer. Raises UnexpectedAnswer unless it has all `needed` keys."""
         content = answer.json()
         if not isinstance(content, dict) or not content.keys() >= set(needed):
             raise not_marathon(answer)
@@ -528,6 +532,7 @@ class Marathon(HttpClient):
 
     @classmethod
     def _parse_list(cls, answer: Answer, name: str) -> list[Any]:
+        """Return the list under the key `name` of a JSON answer. Raises UnexpectedAnswer if there is none."""
         content = cls._parse_object(answer, name)[name]
         if not isinstance(content, list):
             raise not_marathon(answer)

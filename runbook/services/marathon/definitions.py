@@ -199,18 +199,18 @@ def differences(desired: App, current: App) -> list[AppDifference]:
     old = _normalize_app(current, current)
     if new["networks"] == ["host"] and "container" in old and not port_mappings_of(new):
         old["container"]["portMappings"] = []  # they go with the network
-    found = [
+    differing = [
         difference
         for name in sorted(new.keys() | (old.keys() & _OMITTED.keys()))
         for difference in _compare_values(name, old.get(name, _OMITTED.get(name)), new.get(name, _OMITTED.get(name)))
     ]
-    keeps_tasks = all(difference.field == "instances" for difference in found)
+    keeps_tasks = all(difference.field == "instances" for difference in differing)
     listed = MarathonApp.of(current)
     has_instances = listed.instances and new.get("instances") != 0
-    is_being_replaced = listed.deployments and not found  # a change would cancel that deployment
+    is_being_replaced = listed.deployments and not differing  # a change would cancel that deployment
     if keeps_tasks and has_instances and listed.outdated and not is_being_replaced:
-        found.append(AppDifference(TASKS, f"{len(listed.outdated)} outdated", "up to date"))
-    return found
+        differing.append(AppDifference(TASKS, f"{len(listed.outdated)} outdated", "up to date"))
+    return differing
 
 
 def _normalize_app(app: App, stored: App) -> App:
@@ -295,6 +295,7 @@ def field_values(app: App) -> dict[str, str]:
 
 
 def _flatten_fields(path: str, value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield each value in nested objects with its dotted path. Lists, `{}` and secret references stay whole."""
     if isinstance(value, dict) and value and not secrets.is_reference(value):
         for name, inner in value.items():
             yield from _flatten_fields(f"{path}.{name}", inner)
@@ -303,6 +304,7 @@ def _flatten_fields(path: str, value: Any) -> Iterator[tuple[str, Any]]:
 
 
 def _format_value(value: Any) -> str:
+    """Return a value as JSON; `nothing` for None, and a mask for a secret."""
     if value is None:
         return "nothing"
     return MASK if isinstance(value, Secret) else json.dumps(value, ensure_ascii=False, default=str)
@@ -336,7 +338,7 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
 
 
 def _select_fields_to_reset(desired: App, fields: set[str], differences: Iterable[AppDifference]) -> App:
-    """Return the default of each of the differing `fields` that `desired` omits; None if it has no default."""
+    """Return the value that resets each of the differing `fields` that `desired` omits; None if none does."""
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}
     reset = {name: _OMITTED[name] for name in fields - given if name in _OMITTED}
     drops_container = any(difference.field == "container" and difference.desired is None for difference in differences)
@@ -349,7 +351,7 @@ def _select_fields_to_reset(desired: App, fields: set[str], differences: Iterabl
 
 
 def _refuse_removals(desired: App, reset: App) -> None:
-    """Raise AppInvalid if a field would have to be removed."""
+    """Raise AppInvalid if a field in `reset` is None: Marathon keeps omitted fields, so no update removes it."""
     if stuck := sorted(name for name, value in reset.items() if value is None):
         # `cmd.orElse(app.cmd)`, `args.orElse(app.args)`, …: AppUpdate.scala, AppConversion.scala
         raise AppInvalid(
@@ -393,6 +395,7 @@ def _resolve_secrets(value: Any, names: Collection[str]) -> Any:
 
 
 def _has_secret(value: Any) -> bool:
+    """Return whether a value is a `Secret`, or contains one at any depth."""
     if isinstance(value, dict):
         return any(map(_has_secret, value.values()))
     if isinstance(value, list):

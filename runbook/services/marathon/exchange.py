@@ -109,7 +109,7 @@ def _raise_for(reason: str, answer: Answer) -> NoReturn:
 
 
 def _may_have_reached_leader(answer: Answer, text: str) -> bool:
-    """Whether a leader may have received a request that was answered with 503.
+    """Return whether a 503 may come from a leader: its body is neither empty, nor HTML, nor a known refusal.
 
     An answer in HTML or without a body comes from Marathon's filters or from Jetty, which refuse a request before a
     leader receives it. A leader whose own processing timed out (`TimeoutException`) answers with JSON. After any other

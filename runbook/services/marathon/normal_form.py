@@ -223,7 +223,7 @@ def port_mappings_of(app: Json) -> list[Json] | None:
 
 
 def _keeps_mappings_on_host(stored: Json) -> bool:
-    """Whether it has mappings on the host's network. 1.1 takes their ports (PortsMatcher.scala); 1.3 drops them."""
+    """Return whether a stored app before 1.5 has port mappings on the host's network. 1.1 uses them; 1.3 drops them."""
     return (
         not _has_new_networking(stored)
         and _convert_older_network(stored)["mode"] == HOST
@@ -290,7 +290,9 @@ def _normalize_readiness_check(given: Json) -> Json:
 
 
 def _normalize_fetch(app: Json) -> list[Json]:
-    """Return the files. Whether one of the `uris` is extracted is left open: a PUT and a POST differ in that."""
+    """Return `fetch`, or else `uris`, as entries with defaults. `uris` get no `extract`: a PUT and a POST
+    differ there.
+    """
     if app.get("fetch"):
         return [{"extract": True} | _FETCH | _omit_fields(entry) for entry in app["fetch"]]
     return [{"uri": uri} | _FETCH for uri in app.get("uris") or ()]

@@ -24,7 +24,7 @@ _ROLLBACKS = 5
 
 @question
 def instance_views(cluster: ClusterReading) -> list[InstanceView]:
-    """Return what each instance reports. Raises SecretError."""
+    """Ask each instance, record in the reading whether it answered, and return the reports. Raises SecretError."""
     timeouts = replace(TIMEOUTS, read=cluster.patience or TIMEOUTS.read)
     with Marathon.of(cluster.site, timeouts=timeouts) as marathon:
         views = views_of(cluster.site, marathon)

@@ -200,7 +200,7 @@ def _is_pull(message: str) -> bool:
 
 
 def _find_pull_cause(output: str) -> KnownCause:
-    """Return the cause of a failed pull, with the hint for Docker's error."""
+    """Return the cause that a failed pull's `output` shows, with the hint for Docker's error if that fits a task."""
     name = docker_errors.find_task_id(output)
     cause = next((pull for pull in PULLS if pull.id == name), PULL_FAILS)
     known = docker_errors.find_known(output)

@@ -104,9 +104,9 @@ def _select_suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagn
     Those that are unhealthy or have a finding come first. Without a known root cause, other hosts follow.
     """
     site, area = cluster.site, Area(part.part)
-    named = [*part.ill, *(name for finding in diagnosis.roots for name in (finding.subject, *finding.involves))]
+    implicated = [*part.ill, *(name for finding in diagnosis.roots for name in (finding.subject, *finding.involves))]
     declared = set(map(app_id, declared_instances(site)))
-    for app in [name for name in part.members if name in named and name in declared][:COMPARED]:
+    for app in [name for name in part.members if name in implicated and name in declared][:COMPARED]:
         yield Area.APPS, app
     root_causes = {cause.id for cause in causes_of() if cause.kind is Kind.ROOT}
     has_root_cause = any(finding.id in root_causes for finding in diagnosis.roots)
@@ -118,8 +118,8 @@ def _select_suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagn
     for other in areas:
         names = [name for name in _list_area_hosts(cluster, other) if name not in diagnosis.without_login]
         if has_root_cause:
-            names = [name for name in names if name in named]
-        names.sort(key=lambda name: name not in named)
+            names = [name for name in names if name in implicated]
+        names.sort(key=lambda name: name not in implicated)
         yield from ((other, name) for name in names[:COMPARED])
     for other in _find_followed_areas(diagnosis):
         names = [name for name in _list_area_hosts(cluster, other) if name not in diagnosis.without_login]
@@ -127,7 +127,7 @@ def _select_suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagn
 
 
 def _find_followed_areas(diagnosis: Diagnosis) -> list[Area]:
-    """Return the areas that can cause a root finding while they answer, such as an empty registry."""
+    """Return the areas that a root finding's cause `follows` from: the registry, for an image that is missing."""
     roots = {finding.id for finding in diagnosis.roots}
     return [cause.follows for cause in causes_of() if cause.follows and cause.id in roots]
 

@@ -89,7 +89,7 @@ def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = Fals
     surveys = _read_from_each_host(reports, lambda report: VersionSurvey.read(site, report.host, report.facts))
     hops = pending(Inventory(site, {name: survey.versions for name, survey in surveys.items()}))
     identities = _read_from_each_host(reports, lambda report: report.machine.identity)
-    listed = {identities.get(report.host.name): report.host for report in reversed(reports)}
+    first_host_by_identity = {identities.get(report.host.name): report.host for report in reversed(reports)}
     checks: dict[str, Check] = {
         "clock": lambda site, report: _check_clock(report, skews),
         "system": _check_system,
@@ -99,7 +99,7 @@ def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = Fals
         "tools": _check_tools,
         "docker": _check_docker,
         "versions": lambda site, report: _check_versions(site, report, hops),
-        "address": lambda site, report: _check_address(report, listed[report.machine.identity]),
+        "address": lambda site, report: _check_address(report, first_host_by_identity[report.machine.identity]),
         "ports": _check_ports,
         "reach": _check_reach,
     }
@@ -269,12 +269,14 @@ def _check_memory(site: Site, report: HostReport) -> Finding:
     if available >= required:
         return report.ok(summary)
     evidence = f"{available} MB of memory, but its roles need about {required} MB before the first task"
-    add = report.warning if _runs_its_daemons(report) else report.problem
-    return add(summary, evidence, "add memory, or move roles to other hosts")
+    build_finding = report.warning if _runs_its_daemons(report) else report.problem
+    return build_finding(summary, evidence, "add memory, or move roles to other hosts")
 
 
 def _check_disk(site: Site, report: HostReport) -> Finding:
-    """Check that each filesystem has enough free space for all required directories on it."""
+    """Check the free space of each filesystem. A lack is a problem only if one is full, or far too small for
+    a setup.
+    """
     required: dict[str, float] = {}
     free: dict[str, float] = {}
     for path, disk in report.disks(site).items():
@@ -286,12 +288,12 @@ def _check_disk(site: Site, report: HostReport) -> Finding:
         return report.ok(summary)
     evidence = "; ".join(f"{free[mount]:.1f} GB free at {mount}, {required[mount]:g} GB required" for mount in short)
     is_too_small = any(free[mount] < required[mount] / 4 for mount in short) and not _runs_its_daemons(report)
-    add = report.problem if is_too_small or min(free.values()) < FULL else report.warning
-    return add(summary, evidence, "free space, or choose other directories in the parameters")
+    build_finding = report.problem if is_too_small or min(free.values()) < FULL else report.warning
+    return build_finding(summary, evidence, "free space, or choose other directories in the parameters")
 
 
 def _check_tools(site: Site, report: HostReport) -> Finding:
-    """Check that the host has the programs that its roles need, and runs no managed daemon in a container."""
+    """Check a host's programs and its ZooKeeper installation, and that no managed daemon runs in a container."""
     if containers := report.containers(site):
         if report.host.read_only:
             return report.ok("in containers")
@@ -466,20 +468,20 @@ def _measure_image_space(site: Site, report: HostReport) -> dict[str, tuple[floa
 # network
 
 
-def _check_address(report: HostReport, listed: HostParameters) -> Finding:
-    """Check that the address leads to one of the host's interfaces. `listed`: the first host that is this machine."""
+def _check_address(report: HostReport, first_host: HostParameters) -> Finding:
+    """Check that the address leads to one of the host's interfaces. `first_host`: the first host that is this machine."""
     address, machine = report.host.address, report.machine
     loopback = loopback_names(report.facts, address)
     if mapped := [entry for entry in loopback if entry[0] == address]:
         return _report_loopback_name(report, *mapped[0])
     if machine.interface(address) is None:
         return _report_foreign_address(report)
-    if listed.name != report.host.name and machine.fingerprint:
+    if first_host.name != report.host.name and machine.fingerprint:
         evidence = (
-            f"{address} and {listed.address} ({listed.name}) are one machine: "
+            f"{address} and {first_host.address} ({first_host.name}) are one machine: "
             "they report the same host keys, machine id and interfaces"
         )
-        return report.problem(f"same as {listed.name}", evidence, "list the machine once, with the roles of both")
+        return report.problem(f"same as {first_host.name}", evidence, "list the machine once, with the roles of both")
     if loopback and not has_loopback_as_found(report.facts):
         return _report_loopback_name(report, *loopback[-1])
     return report.ok(address)
@@ -524,11 +526,11 @@ def _check_ports(site: Site, report: HostReport) -> Finding:
             "unknown", f"the host cannot list the owners of ports: {error.cause}", "install iproute (ss)"
         )
     containers, unknown = _list_port_containers(report)
-    free, own, takeovers = 0, 0, []
+    free, in_use, takeovers = 0, 0, []
     conflicts: dict[str, str] = {}
     for role, field, port in _list_role_ports(site, report.host):
         if role in report.containers(site):
-            own += 1
+            in_use += 1
             continue
         name = f"port {port} ({field})"
         owners = [process for process in processes if process.port == port]
@@ -542,9 +544,9 @@ def _check_ports(site: Site, report: HostReport) -> Finding:
         if strangers:
             continue
         if container is None or not ROLES[role].created_in:
-            free, own = free + (not owners), own + bool(owners)
+            free, in_use = free + (not owners), in_use + bool(owners)
         elif container.name == getattr(site, role).container:
-            own += 1
+            in_use += 1
         elif takeover := _describe_takeover(site, role, port, container):
             takeovers.append(takeover)
         else:
@@ -554,7 +556,7 @@ def _check_ports(site: Site, report: HostReport) -> Finding:
         return report.problem(f"{len(conflicts)} taken", "; ".join(conflicts), "; ".join(hints))
     if unknown:
         return report.unknown(unknown)
-    summary = f"{free} free" + (f", {own} in use by their service" if own else "")
+    summary = f"{free} free" + (f", {in_use} in use by their service" if in_use else "")
     if takeovers:
         cause = f"{summary}, {len(takeovers)} to be taken over"
         return report.warning(cause, "; ".join(takeovers), "review the plan of that section first")

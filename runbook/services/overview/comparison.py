@@ -89,6 +89,7 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
         return ensemble.apply(steps)
 
     def build_trust_steps(host: HostParameters) -> Sequence[Step]:
+        """Return the steps that make Docker trust an insecure registry; none for TLS, or if adopted without trust."""
         current = trusts()[host.name]
         is_set_up = trust.judge(site, current)[0] if is_insecure else bool(current.ca)
         is_missing = current.pid is not None and not current.problem and not is_set_up
@@ -97,11 +98,12 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
         return registry.trust_steps(site.on(host), current, Mode.VERIFY) if is_insecure else ()  # TLS needs the CA
 
     def compare_log_files() -> ApplyResult:
-        logging = hosts.only(*compared(*syslog.ROLES))
+        """Verify the syslog steps, and return their results; none without `improvements.log_rotation`."""
+        logging_hosts = hosts.only(*compared(*syslog.ROLES))
         if site.improvements.log_rotation:
-            return logging.apply(syslog.steps(site))
+            return logging_hosts.apply(syslog.steps(site))
         # Only for `as_found`: the directory keeps its mode and owner when the rotation is switched on.
-        return replace(logging.apply([Directory(site.syslog.log_dir)]), results=())
+        return replace(logging_hosts.apply([Directory(site.syslog.log_dir)]), results=())
 
     is_insecure = site.registry.security == "insecure"
     trusts = cache(lambda: trust.of(having("docker"), site.registry_address or ""))

@@ -109,6 +109,7 @@ def _list_cheap_facts(site: Site, name: str) -> Iterator[AnyFact]:
 
 
 def _list_http_requests(site: Site, name: str) -> Iterator[HttpReply]:
+    """Yield the HTTP requests to send from this host: to the registry if it has Docker, and to its own web UI."""
     host = site.host(name)
     if "docker" in host.roles:
         for registry in site.having("registry"):
@@ -135,6 +136,7 @@ def _build_ca_path(site: Site) -> str:
 
 
 def _find_rule_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+    """Run `CHEAP_RULES` on a host, and yield the cause of each finding that is more than a risk."""
     for rule in CHEAP_RULES:
         risks = {cause.id for cause in rule.causes if cause.kind is Kind.RISK}
         for item in rule.function(cluster, host):
@@ -157,6 +159,7 @@ def _find_process_signs(site: Site, host: HostFacts) -> Iterator[str]:
 
 
 def _find_directory_signs(site: Site, host: HostFacts) -> Iterator[str]:
+    """Yield a sign for each data directory that is missing or closed to its owner, and for MySQL's if root owns it."""
     for path in _list_data_directories(site, host.name):
         directory = host.value(PathStatus(path))
         if directory is None or directory.mode & 0o700 != 0o700:
@@ -166,7 +169,11 @@ def _find_directory_signs(site: Site, host: HostFacts) -> Iterator[str]:
 
 
 def _find_docker_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
-    """Yield a sign for paused or missing containers, lost iptables rules, and a faulty bridge."""
+    """Yield a text for a paused container, fewer task containers than Marathon lists, and a broken network.
+
+    That is: each iptables chain that no longer leads to Docker's, no NAT for docker0 while containers run, and a
+    docker0 that is down or gone. Marathon is asked for the host's tasks, once per reading.
+    """
     containers = host.need(RunningContainers())
     if any("Paused" in container.status for container in containers):
         yield "a container is paused"
@@ -199,6 +206,7 @@ def _find_registry_trust_signs(site: Site, host: HostFacts) -> Iterator[str]:
 
 
 def _find_zookeeper_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+    """Yield a sign if the member reports as many connections in all as maxClientCnxns allows a single client."""
     settings = ZooCfg(text_of(host, zoo_cfg_path(cluster.site.on(host.name))) or "").values
     stats = ensemble(cluster)[host.name].stats
     if stats and 0 < int(settings.get("maxClientCnxns", 60)) <= stats.connections:

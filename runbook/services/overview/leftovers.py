@@ -92,7 +92,7 @@ def leftovers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[Ma
     definitions = [FileText(f"{home}/mysql.json") for home in (f"/home/{host.ssh.user}", "/root", "/tmp")]
     myid = FileText(f"{site.zookeeper.conf_dir}/myid")
     facts.load([*archives, *definitions, myid, PathStatus(DEFAULT_WORK_DIR), _RSYSLOG, _RSYSLOG_RULES, AllContainers()])
-    for kind in (
+    for search in (
         _find_unused_myid(site, facts, myid.path),
         _find_default_work_dir(site, facts),
         _find_syslog_rules(site, facts),
@@ -102,12 +102,13 @@ def leftovers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[Ma
         _find_password_files(facts, definitions),
     ):
         try:
-            yield from kind
+            yield from search
         except FactUnknown as error:
             yield Unknown(error.cause, error)
 
 
 def _find_archives(facts: HostFacts, archives: list[PathStatus]) -> Iterator[ManualLeftover]:
+    """Yield each of the image `archives` that exists as a file, with its size and the command that removes it."""
     for file in facts.existing(archives):
         if file.kind == "file":
             item = f"{file.path}, {size(file.size)}, an imported archive"
@@ -115,6 +116,7 @@ def _find_archives(facts: HostFacts, archives: list[PathStatus]) -> Iterator[Man
 
 
 def _find_password_files(facts: HostFacts, definitions: list[FileText]) -> Iterator[ManualLeftover]:
+    """Yield each of the app `definitions` that exists and contains `PASSWORD`."""
     for file in facts.existing(definitions):
         if file.kind == "file" and "PASSWORD" in file.text:
             removal = f"rm {shlex.quote(file.path)}, and change the passwords: they have been readable"
@@ -223,8 +225,10 @@ def _find_manual_containers(site: Site, host: HostParameters, facts: HostFacts) 
     for container in facts.value(AllContainers()) or ():
         name, image, ports, status = container.name, container.image, container.ports, container.status
         replaced = name.removesuffix(".replaced") in managed and name not in managed
-        known = repository(familiar(image)) in repositories or repository(image).rpartition("/")[2] == "registry"
-        if name in managed or name.startswith(TASK_PREFIX) or not (known or replaced):
+        has_known_image = (
+            repository(familiar(image)) in repositories or repository(image).rpartition("/")[2] == "registry"
+        )
+        if name in managed or name.startswith(TASK_PREFIX) or not (has_known_image or replaced):
             continue
         section = "7.3" if repository(image).endswith("registry") else "8.2"
         running = status.startswith(("Up", "Restarting"))

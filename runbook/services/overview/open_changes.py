@@ -45,7 +45,7 @@ class OpenChanges:
         return cls(facts.name, state, observations)
 
     def describe(self, rows: Sequence[PartStatus], running: str | None) -> list[str]:
-        """Describe the changes that are still open, given the health in `rows`. `running` is a record at work."""
+        """Return a line for each change left open, given the health in `rows`, except those of the record `running`."""
         members = {row.part: row.members for row in rows}
         state = self.state
         for observed in self.observations:

@@ -70,7 +70,7 @@ def ask_zookeeper(cluster: ClusterReading) -> Iterator[PartStatus]:
 
 
 def _add_data_divergence(status: PartStatus, cluster: ClusterReading) -> PartStatus:
-    """Return a healthy row of ZooKeeper as a warning if the members' data differ. Other rows are unchanged."""
+    """If ZooKeeper's row is ok, compare the members' data, and return it as a warning if they differ."""
     if status.state is not Severity.OK:
         return status
     try:
@@ -118,6 +118,7 @@ def list_task_hosts(cluster: ClusterReading) -> set[str]:
 
 
 def ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
+    """Ask Marathon, and yield its row and that of the apps, which is unknown if they cannot be listed."""
     yield _add_framework_problem(marathon_status(instance_views(cluster)), cluster)
     try:
         yield apps_status(listed_apps(cluster), declared_instances(cluster.site))

@@ -155,6 +155,7 @@ def _doubt_rows_of_dead_hosts(
     }
 
     def doubt(part: PartStatus) -> PartStatus:
+        """Return an `ok` row as a warning that names the dead hosts which it includes; any other row unchanged."""
         names = [name for name in dead if name in included.get(part.part, ())]
         if not names or part.state is not Severity.OK:
             return part

@@ -55,12 +55,12 @@ _FLAGS = {mesos.QUORUM.id: "quorum", mesos.FOREIGN_IP.id: "ip"}
 
 def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, list[Finding]], list[Finding]]:
     """Run the vital rules on some hosts. Return the faults by row, and what could not be examined. Raises nothing."""
-    whole = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
+    all_findings = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
     faults = {}
     for part, rules in VITAL_RULES.items():  # the reading has all answers by now, so that this asks nothing
         findings = _select_present_faults(run_rules(cluster, rules, names))
         faults[part] = [finding for finding in findings if not _is_as_found(cluster, part, finding)]
-    return faults, list(filter(_is_gap, whole))
+    return faults, list(filter(_is_gap, all_findings))
 
 
 def _is_gap(finding: Finding) -> bool:
@@ -69,6 +69,7 @@ def _is_gap(finding: Finding) -> bool:
 
 
 def _select_present_faults(diagnosis: Diagnosis) -> Iterator[Finding]:
+    """Yield the problems, except risks, hosts that were not examined, and logged failures that may be over."""
     for finding in diagnosis:
         if finding.severity is not Severity.PROBLEM or finding in diagnosis.risks:
             continue

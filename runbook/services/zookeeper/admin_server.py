@@ -39,7 +39,8 @@ class AdminServer:
         return cls(site.zookeeper.home, site.zookeeper.conf_dir, ports)
 
     def settings(self, config: ZooCfg, host: HostFacts) -> Mapping[str, str]:
-        """Return the setting that switches the server off if by default it would take the port of a service.
+        """Return `admin.enableServer=false` if the server would by default take a port of this host's services; else
+        {}.
 
         Raises StepFailed if an administrator switched it on at such a port.
         """
@@ -47,12 +48,12 @@ class AdminServer:
             key: value for key, value in config.values.items() if key in (ENABLED, PORT)
         }
         port = given.get(PORT, "8080")
-        field = next((field for needed, field in self.ports if str(needed) == port), None)
-        if given.get(ENABLED) == "false" or field is None or not self._has_jetty(host):
+        port_parameter = next((port_parameter for needed, port_parameter in self.ports if str(needed) == port), None)
+        if given.get(ENABLED) == "false" or port_parameter is None or not self._has_jetty(host):
             return {}
         if given:
             raise StepFailed(
-                f"the admin server of ZooKeeper is configured for port {port}, which is {field} on this host",
+                f"the admin server of ZooKeeper is configured for port {port}, which is {port_parameter} on this host",
                 f"set {ENABLED}=false, or {PORT} to a free port, in {self.conf_dir}/zoo.cfg",
             )
         return {ENABLED: "false"}

@@ -57,7 +57,7 @@ _OTHER_WAY = "to keep it, set zookeeper.start_at_boot to false; otherwise remove
 
 
 def before_start(site: Site) -> str:
-    """Return the sh text that the unit runs first, as root.
+    """Return the sh text, run first and as root, that creates the pid directory and removes a stale pid file.
 
     After a boot /run is empty, and a pid file elsewhere may name another program: zkServer.sh would start nothing.
     """
@@ -132,6 +132,7 @@ class _StartAtBoot(FactStep):
         return (Unit(UNIT),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan `systemctl enable` or `disable`; None if the unit's enablement is as desired."""
         unit = host.value(Unit(UNIT)) or NO_UNIT
         # `systemctl show` may keep an enablement whose link was removed by hand.
         is_enabled = unit.load != NO_UNIT.load and host.need(Enablement(UNIT)) == "enabled"

@@ -86,7 +86,7 @@ class ZooKeeper(Chapter):
             refuse_other_port(self.site, running)
 
     def site_with_reverted(self) -> Site:
-        """Return a copy of the site in which settings deleted from the parameters have their former values."""
+        """Return the site with the former values of deleted settings. An apply also prunes the hosts' state files."""
         members, parameters = self._members.selected(), self.site.zookeeper
         allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
         settings = [
@@ -131,8 +131,7 @@ class ZooKeeper(Chapter):
 
     @section("2.2.2 foreign", "Foreign settings")
     def check_foreign_settings(self) -> Findings:
-        """Return the zoo.cfg settings and Java properties that are not in the parameters, and the foreign changes of
-        the member's other files (`MemberFiles`).
+        """Return findings for zoo.cfg keys and Java properties that no parameter names, and for edits of other files.
 
         Nothing is changed, because their purpose is unknown. In verify mode they are drift: raises DriftFound.
         """
@@ -180,7 +179,7 @@ class ZooKeeper(Chapter):
         return result
 
     def _fail_if_data_hosts_unselected(self, running: Mapping[str, RunningMember]) -> None:
-        """Fail a plan whose apply `MemberGuard` will refuse, because `--hosts` leaves out the members with data."""
+        """Record and display a failed check if `--hosts` would start a member before a stopped one with more data."""
         selected = [host.name for host in self._members.selected()]
         stopped = [host for host in selected if host in running and not running[host].pid]
         if not stopped or len(selected) == len(self._members):
@@ -271,13 +270,14 @@ class ZooKeeper(Chapter):
         return self.find_causes()
 
     def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+        """Return the diagnosis if the start or a check of members or leader failed, unless a section was skipped."""
         if (error.hint or "").startswith(FILES_FIRST):  # findings about each member would hide the skipped section
             return None
         return self.find_causes() if section in ("1.2", "1.2 members", "1.2 leader") else None
 
 
 def _summarize_marathon(marathon: CheckOutcome) -> dict[str, object]:
-    """Summarize Marathon's state before a restart, for use by the check after the restart."""
+    """Return Marathon's state before a restart: its `problem`, whether it `ran`, and whether it is `absent`."""
     problem = "" if marathon.holds else marathon.text
     return {"problem": problem, "ran": marathon.applies and marathon.evaluated, "absent": not marathon.applies}
 

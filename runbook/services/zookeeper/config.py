@@ -175,6 +175,9 @@ class ServerLine:
         )
 
     def _resolve_endpoints(self, machine: MachineReport | None) -> set[tuple[frozenset[str], int, int | None]]:
+        """Return the IPs, quorum port and election port of each host of the line. An unresolved name stands
+        for itself.
+        """
         return {
             (frozenset((machine.resolve(host) if machine else ()) or (host,)), quorum_port, election_port)
             for host, quorum_port, election_port in self.addresses

@@ -19,7 +19,7 @@ from runbook.site import HostParameters, Role, Site
 
 
 def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
-    """Return the steps that write the file on these hosts, or a step that fails if the cluster uses another znode."""
+    """Read the hosts; return the steps that write the file, or a failing one if a daemon uses another znode."""
     site, urls = hosts.site, hosts.examine(lambda host: text_of(host, ZK_FILE) or "")
     if not any(_may_name_other_znode(urls[host.name], site.mesos_zk, host) for host in hosts):
         return connection_file(site)

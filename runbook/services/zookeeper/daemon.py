@@ -48,6 +48,7 @@ class MemberService(CommandService):
         return (*super().needed_facts, *([FileText(self.zoo_cfg)] if self.zoo_cfg else ()))
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Compare as for any service, but ignore a newer zoo.cfg that ZooKeeper wrote itself in a reconfiguration."""
         step = self
         if self.zoo_cfg and self.zoo_cfg not in pending and self._was_reconfigured(host):
             step = replace(self, restart_if_newer=tuple(path for path in self.restart_if_newer if path != self.zoo_cfg))
@@ -193,7 +194,7 @@ class ManagedMember(MemberService):
         )
 
     def _compare_with_next_start(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
-        """Compare the process with its next start. Raises StepFailed if that would lose a setting."""
+        """Return the comparison of the process with its next start. Raises StepFailed if that would lose a setting."""
         unit = UNIT if self._needs_own_unit(files.member, pending) else files.member.unit
         edited = any(file.waits for file in files.changes(()))
         comparison = MemberRestart.read(files.member, unit, edited)
@@ -207,7 +208,7 @@ class ManagedMember(MemberService):
         return comparison
 
     def _find_unit_obstacle(self, member: HostMember, pending: frozenset[str]) -> tuple[str, str] | None:
-        """Return message and hint if a unit could not start the member as the parameters describe it."""
+        """Return message and hint if the runbook's unit would find no Java, or another unit has the wrong user."""
         if self._needs_own_unit(member, pending):
             conf = self.site.zookeeper.conf_dir
             if has_java(member.host, conf):

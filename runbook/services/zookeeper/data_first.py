@@ -51,7 +51,7 @@ def waits_for_none(ensemble: Ensemble, host: str, starting: Collection[str] = ()
 
 
 def _list_members_with_more_data(ensemble: Ensemble, host: str) -> list[EnsembleMember]:
-    """Return the members that have, or may have, data that an election with `host` could pass over."""
+    """Return the members with more or unknown data; none if a quorum serves, or `host` observes or has served."""
     member = ensemble[host]
     own = member.data or MemberData.NONE
     if ensemble.leaders or ensemble.followers or not member.votes or own is MemberData.IN_USE:
@@ -64,6 +64,7 @@ def _may_vote(member: EnsembleMember) -> bool:
 
 
 def _is_quorum(ensemble: Ensemble, members: Collection[EnsembleMember]) -> bool:
+    """Return whether `members` are a majority of the voters, or a quorum of the groups if zoo.cfg has any."""
     if ensemble.config is None:
         return len(members) >= ensemble.majority
     rule = VotingRule.of((voter.myid for voter in ensemble.voters), ensemble.config)

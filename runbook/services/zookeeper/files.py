@@ -165,7 +165,7 @@ class MemberFiles:
             yield FileChange(path, "was removed", started is not None)
 
     def obstacle(self) -> tuple[str, str] | None:
-        """Return message and hint if the member could not run as its user."""
+        """Return message and hint if the member's user does not exist or lacks access to its files; otherwise None."""
         if self.user == reader_name(self.member.host):
             return None
         if self.member.host.value(UserName(self.user)) is None:
@@ -204,7 +204,9 @@ class MemberFiles:
         return data_dir, self.member.files.path_of("dataLogDir") or data_dir
 
     def findings(self, host: str, allowed: Collection[str]) -> Iterator[Finding]:
-        """Yield the changed files, and the files and directories with a wrong owner or mode."""
+        """Yield a finding for each changed file that is not `allowed`, a user that cannot start it, and
+        unsafe modes.
+        """
         for change in self.changes(allowed):
             name = posixpath.basename(change.path)
             accept = "touch zoo.cfg and apply section 1.2" if change.waits else f"rm {started_with()}"

@@ -40,7 +40,7 @@ class RevertibleZooCfg(Revertible):
 
 
 def foreign_findings(site: Site, members: Hosts) -> list[Finding]:
-    """Return the foreign keys and Java properties of the members, then the changes of their other files."""
+    """Read the members; return findings for unaccepted keys and Java properties, then for their other files."""
     hosts = {host.name: host for host in site.hosts}
     findings: list[Finding] = []
     for host, member in running_members(site, members).items():

@@ -39,17 +39,21 @@ class MemberGuard:
     former: HostParameters | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
-        """Return the preconditions for making `change` to the member on `host`."""
+        """Return what must hold before `change` on `host`: no deployment runs, its files fit, and quorum and
+        data stay.
+        """
         starts = "start" in change.actions
         spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host, starts=starts))
         # The wait for deployments comes first, so that it does not outdate what the others have read.
-        idle = [replace(claim, probe=self._check_no_deployment) for claim in before_interruption(self.site, change)]
+        no_deployment = [
+            replace(claim, probe=self._check_no_deployment) for claim in before_interruption(self.site, change)
+        ]
         if change.is_rollback:  # it keeps the id and the members
             return (replace(spared, probe=lambda: self._can_roll_back(host)),)
         if not starts:
-            return *idle, spared
+            return *no_deployment, spared
         member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
-        return *idle, member, spared
+        return *no_deployment, member, spared
 
     def _can_roll_back(self, host: str) -> CheckOutcome:
         """Check that the member on `host` may be restarted for a rollback.
@@ -86,12 +90,12 @@ class MemberGuard:
         if host not in running:
             text = f"{host}: could not read myid and zoo.cfg"
             return CheckOutcome(False, text, hint="check that SSH reaches it").blaming(host)
-        shown = running[host]
-        if shown.problem:
-            return CheckOutcome(False, f"{host}: {shown.problem}", hint="fix this error on the host").blaming(host)
-        if len(self._members) == 1 and shown.config.values and not shown.config.servers and self._ran_alone(member):
+        state = running[host]
+        if state.problem:
+            return CheckOutcome(False, f"{host}: {state.problem}", hint="fix this error on the host").blaming(host)
+        if len(self._members) == 1 and state.config.values and not state.config.servers and self._ran_alone(member):
             return CheckOutcome(True, "it runs alone, as it was found")
-        if missing := self._describe_missing_files(member, shown, pending):
+        if missing := self._describe_missing_files(member, state, pending):
             hint = f"{FILES_FIRST} {' and section '.join(missing)}"
             return CheckOutcome(False, "; ".join(missing.values()), hint=hint, final=True)
         try:
@@ -102,16 +106,16 @@ class MemberGuard:
         return CheckOutcome(True, f"it is server.{member.myid}, and its list cannot split the ensemble")
 
     def _describe_missing_files(
-        self, member: HostParameters, shown: RunningMember, pending: frozenset[str]
+        self, member: HostParameters, state: RunningMember, pending: frozenset[str]
     ) -> dict[str, str]:
-        """Describe what myid and zoo.cfg will lack at the start, by the section that writes the file."""
+        """Return how myid and zoo.cfg are wrong, by the section that writes each. Files in `pending` count as right."""
         site = self.site.on(member.name)
         missing = {}
         needs_id = len(self._members) > 1 or f"file {myid_path(site)}" not in found_on(site, member.name)
-        if needs_id and myid_path(site) not in pending and shown.myid != str(member.myid):
-            missing[_IDS] = f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}"
+        if needs_id and myid_path(site) not in pending and state.myid != str(member.myid):
+            missing[_IDS] = f"{myid_path(site)} is {state.myid or 'missing'}, expected {member.myid}"
         differences = member_differences(
-            shown.config.servers, server_lines(site), site.zookeeper.client_port, shown.config.machine
+            state.config.servers, server_lines(site), site.zookeeper.client_port, state.config.machine
         )
         if zoo_cfg_path(site) not in pending and differences:
             missing[_LIST] = f"{zoo_cfg_path(site)} differs from the parameters in {', '.join(differences)}"

@@ -163,6 +163,7 @@ class Installation(FactStep):
         return None if has_java(host, zookeeper.conf_dir) else NO_JAVA
 
     def script(self, change: Change) -> str:
+        """Return the sh text that unpacks the archive to `home`, and creates missing settings and directories."""
         environment = f"ZOO_LOG_DIR={quote(self.site.zookeeper.log_dir)}\nZOOPIDFILE={quote(pid_file(self.site))}\n"
         return process.functions(self.site) + _INSTALL.format(
             archive=quote(self._upload.remote),
@@ -187,6 +188,9 @@ class SavedInstallation(Installation):
         return (self._script,)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the installation; None if any zkServer.sh is there. Raises StepFailed if the saved archive is
+        unusable.
+        """
         script = host.value(self._script)
         if script is not None and script.kind == "file":
             return None

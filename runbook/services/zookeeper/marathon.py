@@ -42,7 +42,7 @@ REGISTERED = "Marathon's framework is active"
 
 
 def canary(site: Site, mode: Mode, approval: Approval, *, active: bool, ran: bool = True) -> CheckResult:
-    """Check that Marathon's framework is active; with `active`, also that a deployment ends and that offers arrive.
+    """Record the check that Marathon's framework is active; with `active`, also deploy, run and delete `CANARY`.
 
     If it does not work in apply mode, the gate `abdicate-marathon` offers to replace its leader. `ran` is as in
     `MarathonProbe`. Raises CheckFailed and GateRefused.
@@ -95,6 +95,7 @@ class Abdication(api.ApiStep[Marathon, str]):
         return client.leader()
 
     def plan(self, state: str) -> Change | None:
+        """Return the abdication behind its gate; None if another instance than `leader` leads by now."""
         consequence = f"make Marathon's leader abdicate, while all tasks keep running: {self.problem}"
         return (
             Change("abdicate", f"-{state}\n", gate=ABDICATE, consequence=consequence) if state == self.leader else None

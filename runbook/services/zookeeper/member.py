@@ -141,6 +141,7 @@ def boot_starters(host: HostFacts) -> Iterator[str]:
 
 
 def _find_enabled_units(host: HostFacts) -> Iterator[str]:
+    """Yield the paths of enabled units that have ZooKeeper's name, or a line that starts it."""
     for unit in host.value(_UNITS) or ():
         if unit.kind != "file" or not fnmatchcase(unit.path, f"{_UNITS.path}/*.wants/*.service"):
             continue

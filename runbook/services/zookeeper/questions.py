@@ -19,11 +19,11 @@ from runbook.services.zookeeper.client import four_letter_word, parse_mntr
 @question
 def ensemble(cluster: ClusterReading) -> Ensemble:
     """Query all members, record for each whether it was reached, and return the answers. Raises nothing."""
-    asked = Ensemble.ask(cluster.site)
-    for member in asked.members:
-        is_hidden = member in asked.unknown and not member.silent
+    answers = Ensemble.ask(cluster.site)
+    for member in answers.members:
+        is_hidden = member in answers.unknown and not member.silent
         note(Area.ZOOKEEPER, member.host, member.error, Obstacle.HIDDEN_PORT if is_hidden else None)
-    return asked
+    return answers
 
 
 @question

@@ -68,7 +68,10 @@ def _is_same_path(path: str, other: str) -> bool:
 
 
 def complaints(host: HostFacts, directory: str) -> tuple[str, ...]:
-    """Return the warnings and errors of each log in a directory since the last start, masked, without stack frames."""
+    """Return up to 30 warnings and errors each from the newest `.log` and the newest `.out` in a directory.
+
+    They are the last since the member's start, within the final 512 KB: masked, shortened, and without stack frames.
+    """
     warnings = []
     for log in host.existing(LogEnd(path, _LOG_END) for path in newest_logs(host, directory)):
         warnings += warnings_among(since_last_start(log.lines))
@@ -88,7 +91,7 @@ def since_last_start(lines: Sequence[str]) -> Sequence[str]:
 
 
 def warnings_among(lines: Iterable[str]) -> list[str]:
-    """Return the last warnings and errors among log lines, masked."""
+    """Return the last 30 lines that are not INFO, DEBUG, blank or stack frames, masked and cut to 300 characters."""
     warnings = [line for line in lines if not _NO_COMPLAINT.search(line)]
     return [mask(line)[:300] for line in warnings[-30:]]
 
@@ -220,7 +223,9 @@ class MemberReport:
         return [f"{self.stores[-1]}/{logs[zxid]}" for zxid in sorted(logs) if zxid >= oldest]
 
     def _read_data_files(self, store: str) -> tuple[DataFile, ...]:
-        """Return the newest logs, snapshots and epoch files in `store`, each with its first and last bytes."""
+        """Return the logs, snapshots and epoch files among the 40 newest in `store`, with their first and
+        last bytes.
+        """
         newest = newest_first(entries(self.facts, store))[:_NEWEST]
         files = [file for file in newest if re.fullmatch(r"log\..*|snapshot\..*|.*Epoch", file.name)]
         self.facts.load(FileEnds(file.path) for file in files)
@@ -232,5 +237,5 @@ class MemberReport:
 
     @cached_property
     def complaints(self) -> tuple[str, ...]:
-        """The warnings and errors in the logs since the last start."""
+        """The last warnings and errors since the start, from the newest log and console output (30 of each at most)."""
         return complaints(self.facts, self.site.zookeeper.log_dir)

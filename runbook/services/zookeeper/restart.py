@@ -218,7 +218,7 @@ class _Start:
         return java is None or host.need(RealPath(java)) != host.need(Process(self.process.pid)).program
 
     def lacks(self, inherited: Mapping[str, str]) -> tuple[dict[str, bool], bool]:
-        """Return the options and variables of the process that a start with `inherited` would lack.
+        """Return `(missing, is_certain)`: the process's options and variables that a start with `inherited` lacks.
 
         Each maps to whether it gets another value. The second result is whether the start could be fully predicted.
         """

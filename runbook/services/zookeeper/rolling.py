@@ -75,7 +75,7 @@ class EnsembleStart:
         return self.before.get(host.name)
 
     def _list_file_steps(self, host: HostParameters, member: RunningMember | None) -> Sequence[Step]:
-        """Return the steps for the files that change before the start."""
+        """Return the steps for myid and zoo.cfg in a plan; in an apply, zoo.cfg's only if declared settings differ."""
         if self.mode is Mode.PLAN:  # it also shows the restarts that its changes to myid and zoo.cfg will need
             return *identity(self.site, host), *settings(self.site, host)
         if self.mode is Mode.VERIFY or member is None:
@@ -104,7 +104,7 @@ class EnsembleStart:
         return serves
 
     def _describe_ignored_settings(self, host: HostParameters, member: RunningMember | None) -> list[str]:
-        """Describe the declared settings for which a member reports another value."""
+        """Ask the member for `conf`, and return a text for each declared setting that it reports with another value."""
         declared = self.site.declared(host, "zookeeper")
         if not declared or member is None:
             return []

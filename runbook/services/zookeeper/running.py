@@ -105,7 +105,7 @@ class RunningMember:
         return self.started_with or self.config
 
     def settings(self, site: Site, host: HostParameters) -> RunningSettings | None:
-        """Return the settings in which the process differs from its files.
+        """Ask the member for `conf`, and return the settings in which its process differs from its files.
 
         None if ZooKeeper does not run, or does not answer `conf`. From 3.5 on `conf` must be allowed
         (4lw.commands.whitelist).
@@ -121,6 +121,7 @@ class RunningMember:
         return replace(self, started_with=reported) if reported.servers else self
 
     def _query_conf(self, site: Site, host: HostParameters) -> str | None:
+        """Return the member's answer to the four-letter word `conf`; None if it has no process or does not answer."""
         try:
             return four_letter_word(host.address, site.zookeeper.client_port, "conf") if self.pid else None
         except ServiceError:  # the times of its files still show whether the process has read them
@@ -135,11 +136,12 @@ def _has_transactions(site: Site, member: HostMember) -> bool:
     return any(re.match(r"(log|snapshot)\.[1-9a-f]", name) for name in names)
 
 
-def _classify_data(member: EnsembleMember, shown: RunningMember) -> MemberData:
-    if shown.has_served or member.has_data:
+def _classify_data(member: EnsembleMember, on_host: RunningMember) -> MemberData:
+    """Return `IN_USE` if it has served or has znodes; `FILES` if it has transactions and no stats; else `NONE`."""
+    if on_host.has_served or member.has_data:
         return MemberData.IN_USE
     # The log of one that serves no znodes contains only sessions.
-    return MemberData.FILES if shown.has_files and member.stats is None else MemberData.NONE
+    return MemberData.FILES if on_host.has_files and member.stats is None else MemberData.NONE
 
 
 def _read_config_at(member: HostMember, moment: float) -> ZooCfg | None:
@@ -174,20 +176,20 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
     grouped = next((member.config for member in running.values() if member.config.groups), None)
 
     def completed(member: EnsembleMember) -> EnsembleMember:
-        if (shown := running.get(member.host)) is None:
+        if (on_host := running.get(member.host)) is None:
             return member
-        if shown.problem and member.runs:
-            return replace(member, unread=shown.problem)
-        if shown.problem:  # a closed port alone does not show that it has no process
-            return replace(member, silent=True, problem=f"{member.problem}; {shown.problem}")
-        listed = len(shown.in_force.voters) if shown.pid else 0
+        if on_host.problem and member.runs:
+            return replace(member, unread=on_host.problem)
+        if on_host.problem:  # a closed port alone does not show that it has no process
+            return replace(member, silent=True, problem=f"{member.problem}; {on_host.problem}")
+        listed = len(on_host.in_force.voters) if on_host.pid else 0
         return replace(
             member,
-            has_process=bool(shown.pid) or shown.unnamed,
+            has_process=bool(on_host.pid) or on_host.unnamed,
             listed=listed,
-            outdated=shown.outdated,
-            data=_classify_data(member, shown),
-            lost_data=shown.stored is not None and shown.stored.are_lost(member),
+            outdated=on_host.outdated,
+            data=_classify_data(member, on_host),
+            lost_data=on_host.stored is not None and on_host.stored.are_lost(member),
         )
 
     election = max(site.values_in_use("zookeeper.init_limit")) * max(site.values_in_use("zookeeper.tick_time")) / 1000
@@ -226,9 +228,11 @@ def refuse_partial_list(site: Site, running: Mapping[str, RunningMember]) -> Non
         if member.in_force.servers
     }
     others = [is_other for host, is_other in differs.items() if host not in read_only]
-    behind = [host for host in read_only if differs.get(host, 2 * sum(others) > len(others))]
-    if any(others) and behind:
-        message = f"the lines server.N must change on all members, but `read_only` is set for {', '.join(behind)}"
+    stuck_read_only = [host for host in read_only if differs.get(host, 2 * sum(others) > len(others))]
+    if any(others) and stuck_read_only:
+        message = (
+            f"the lines server.N must change on all members, but `read_only` is set for {', '.join(stuck_read_only)}"
+        )
         raise StepFailed(message, READ_ONLY_HINT)
 
 
@@ -253,6 +257,7 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostP
 
 
 def _refuse_unread(members: Mapping[str, RunningMember], tolerated: int) -> None:
+    """Raise StepFailed if more than `tolerated` members could not be read, so that their lists could decide a split."""
     unread = [f"{host}: {member.problem}" for host, member in members.items() if member.problem]
     if len(unread) > tolerated:
         message = f"could not determine the members of the existing ZooKeeper ensemble: {'; '.join(unread)}"

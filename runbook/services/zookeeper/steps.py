@@ -100,6 +100,9 @@ class MemberPaths(SafePaths):
         return (*self.owners, member.user, member.last_user)
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        """Compare owners and modes. If dataDir's must change, its desired owner is the member's user instead
+        of root.
+        """
         user, data_dir = HostMember(self.site, host).user, self.site.zookeeper.data_dir
         differences = dict(super().compare_on(host, pending))
         mode, owner = (differences.get(f"{attribute} of {data_dir}") for attribute in ("mode", "owner"))
@@ -108,6 +111,7 @@ class MemberPaths(SafePaths):
         return differences
 
     def script(self, change: Change) -> str:
+        """Return the sh text that corrects owners and modes. It gives dataDir to the member's user, not to root."""
         data_dir = self.site.zookeeper.data_dir
         others = tuple(action for action in change.actions if action != f"owner of {data_dir}")
         owner = f'chown "$(member_user)" {quote(data_dir)} || exit 1\n' if others != change.actions else ""
@@ -117,7 +121,7 @@ class MemberPaths(SafePaths):
 def settings(
     site: Site, host: HostParameters | None = None, former: HostParameters | None = None, *, defers: bool = False
 ) -> tuple[Step, ...]:
-    """Return the steps for zoo.cfg (2.2.2) and for the permissions of the files that ZooKeeper reads.
+    """Return the steps that write zoo.cfg (2.2.2), and correct the owners and modes of ZooKeeper's paths.
 
     `peerType` and the `settings` of one member need `host`. `former` is a member that has left.
     `defers`: as in `Settings`.

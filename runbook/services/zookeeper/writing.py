@@ -157,12 +157,12 @@ class Settings(EditedFile):
         if value == self.data_dir:
             return frozenset({value})
         resolved, desired = files.resolved(value, self.data_dir)
-        known = value and resolved and desired
-        is_same = resolved == desired if known else same_path(value, self.data_dir)
+        both_exist = value and resolved and desired
+        is_same = resolved == desired if both_exist else same_path(value, self.data_dir)
         if is_same:
             # a relative path depends on where ZooKeeper is started, so it is replaced
             return frozenset({value} if value.startswith("/") else ())
-        directory = resolved if known else posixpath.normpath(value)
+        directory = resolved if both_exist else posixpath.normpath(value)
         raise StepFailed(
             f"{self.path} has dataDir={value}, expected {self.data_dir}, which does not contain the member's data",
             f"set zookeeper.data_dir to {directory}; or stop ZooKeeper, move the directory and correct zoo.cfg: "
@@ -232,7 +232,9 @@ class Settings(EditedFile):
         return _rewrite_lines(text, written, unwanted).encode("latin-1")
 
     def _is_unwanted(self, setting: PropertyLine) -> bool:
-        """Return whether to remove a setting: one declared as null, a stray voter, or `peerType` of an observer."""
+        """Return whether to remove a line: declared as null, a server that is no member, or a voter's
+        `peerType=observer`.
+        """
         if self.declared and setting.key in self.declared.values:
             return self.declared.values[setting.key] is None and setting.key not in dict(self.values)
         if setting.key == "peerType":
@@ -287,6 +289,7 @@ class DeclaredKeys:
         return add_cost_gates(edit, settings_to_write(member, config, changed))
 
     def _refuse_unknown_keys(self) -> None:
+        """Raise StepFailed for a key that is given a value, and that no version of ZooKeeper reads."""
         for key, value in self.values.items():
             if value is not None and versions_with(key) is None:
                 hint = did_you_mean(key, " ".join(KEYS_SINCE.values()).split()) or "remove it from `settings`"

@@ -62,7 +62,7 @@ WILL_NOT_START = replace(
 
 @host_rule(Area.DOCKER, "answers", HUNG, NO_SOCKET, SUSPENDED, SILENT)
 def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a running Docker that does not answer `docker info` or `docker ps`. One container can block the latter."""
+    """Find a suspended containerd, and a running Docker that does not answer `docker info` or `docker ps`."""
     host.load([DockerInfo(), RunningContainers(), Processes(), PathStatus(SOCKET)])
     daemon = DockerDaemon(cluster, host)
     if daemon.process is None:
@@ -72,13 +72,13 @@ def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     for pid in helpers:
         evidence = f"process {pid} (containerd) is in state T: it got SIGSTOP, and no container starts or stops"
         yield SUSPENDED.finding(host.name, evidence, pid=pid, program="containerd")
-    silence = next(
+    failed_query = next(
         (answer for answer in (host[DockerInfo()], host[RunningContainers()]) if isinstance(answer, Unknown)), None
     )
-    if silence is None:
+    if failed_query is None:
         return
-    evidence = f"process {daemon.process.pid} runs: {silence}"
-    if daemon.age >= JUST_STARTED and silence.has_hung:
+    evidence = f"process {daemon.process.pid} runs: {failed_query}"
+    if daemon.age >= JUST_STARTED and failed_query.has_hung:
         yield HUNG.finding(host.name, evidence)
     elif daemon.age >= JUST_STARTED and host.value(PathStatus(SOCKET)) is None and _has_usual_socket(daemon):
         yield NO_SOCKET.finding(host.name, f"{SOCKET} does not exist")
@@ -87,6 +87,7 @@ def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 def _has_usual_socket(daemon: DockerDaemon) -> bool:
+    """Return whether Docker should listen at /run/docker.sock: no `hosts` are set, or they include it or `fd://`."""
     options = daemon_options(daemon.process.arguments if daemon.process else ())
     places = [value for name, value in options if name == "--host"] + list(daemon_json(daemon.host).get("hosts", ()))
     return not places or any(place.startswith("fd://") or place.endswith("/run/docker.sock") for place in places)

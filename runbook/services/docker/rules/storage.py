@@ -93,7 +93,7 @@ def exited(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.DOCKER, "starts of containers", *OF_STARTS)
 def starts(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find why containers have failed to start since the last one that did."""
+    """Find known causes of failed container starts in Docker's journal, since the last start and within 15 min."""
     host.load([Unit(UNIT), Clock(), RunningContainers()])
     if host.value(Unit(UNIT)) is None:  # there is no journal
         raise CannotTell

@@ -152,17 +152,21 @@ class ClusterCapacity:
                 self._slaves[slave.id] = replace(slave, used_resources=slave.used_resources - held)
 
     def crowded_out(self, lost: SlaveRecord, apps: Iterable[MarathonApp]) -> Iterator[str]:
-        """Yield the ids of the apps whose tasks on the slave `lost` would find no room on the other slaves."""
-        rest = ClusterCapacity((slave for slave in self.slaves if slave is not lost), self._role, self._version)
+        """Yield the id of each app with a task on `lost` for which the other slaves have too few resources.
+
+        The tasks are placed app by app on a copy, so `self` is unchanged. An app counts only if some slave lacks
+        nothing but CPUs, memory, disk or free ports. Apps with a persistent volume cannot move, and are skipped.
+        """
+        survivors = ClusterCapacity((slave for slave in self.slaves if slave is not lost), self._role, self._version)
         for app in (app for app in apps if not app.is_resident):
             tasks = [task for task in app.instance_tasks if task.slave_id != lost.id]
             for _ in range(len(app.instance_tasks) - len(tasks)):
-                placement = rest.place(app, tasks)
+                placement = survivors.place(app, tasks)
                 if placement.best is None:
                     if any({lack.kind for lack in fit.lacks} == {Shortage.AMOUNT} for fit in placement.slaves):
                         yield app.id
                     break
-                tasks.append(rest.take(app, placement.best))
+                tasks.append(survivors.take(app, placement.best))
 
     def after_worst_loss(self, resource: str, role: str, used: Mapping[str, float]) -> tuple[float, SlaveRecord]:
         """Return the least amount of a resource that a role can use after the loss of one slave, and that slave.
@@ -201,30 +205,32 @@ class ClusterCapacity:
         return SlaveFit(slave, lacks, doubts)
 
     def _check_roles(self, app: MarathonApp, slave: SlaveRecord) -> tuple[list[Lack], list[str]]:
-        """Return the lack or the doubt that comes from the roles of a slave's resources.
+        """Return `(lacks, doubts)`: one lack if the usable roles have too little, one doubt if they may have, or none.
 
         Mesos offers Marathon unreserved resources and those of its role (from 1.9 on: of the app's role), of which the
         app takes its `acceptedResourceRoles`. The state does not show from which role a task has its resources.
         """
         by_role, role = slave.by_role, app.role or self._role
         refused = by_role.keys() - (app.accepted_roles or by_role.keys())
-        possibly = refused | (by_role.keys() - {"*", role or "*"})  # the roles that may be withheld from the app
-        surely = possibly if role else refused
-        most = slave.resources - sum((by_role[name] for name in surely), MesosAmounts())
+        maybe_withheld = refused | (by_role.keys() - {"*", role or "*"})  # the roles that may be withheld from the app
+        withheld = maybe_withheld if role else refused
+        most = slave.resources - sum((by_role[name] for name in withheld), MesosAmounts())
         if missing := list(_find_shortages(app, replace(most, ports=most.ports - slave.used_resources.ports), most)):
             amounts = (
                 f"{name} {app.resources.amount(name):g} of {most.amount(name):g}" if name in SCALARS else "ports"
                 for _, name, _ in missing
             )
-            detail = f"it needs {', '.join(dict.fromkeys(amounts))}, and cannot use {_describe_reservations(surely)}"
+            detail = f"it needs {', '.join(dict.fromkeys(amounts))}, and cannot use {_describe_reservations(withheld)}"
             return [Lack(Shortage.ROLES, "roles", detail)], []
-        least = slave.free - sum((by_role[name] for name in possibly), MesosAmounts())
+        least = slave.free - sum((by_role[name] for name in maybe_withheld), MesosAmounts())
         if any(_find_shortages(app, least, slave.resources)):
-            return [], [f"roles: unknown how much is free outside {_describe_reservations(possibly)}"]
+            return [], [f"roles: unknown how much is free outside {_describe_reservations(maybe_withheld)}"]
         return [], []
 
     def _read_attributes(self, slave_id: str | None, hostname: str) -> dict[str, str]:
-        """Return the attributes of a slave as Marathon reads them; only the hostname of one that is not listed."""
+        """Return a slave's hostname and attributes, those that Marathon misreads as empty; if unlisted, its
+        hostname.
+        """
         if (slave := self._slaves.get(slave_id or "")) is None:
             return {"hostname": hostname}
         texts = {

@@ -92,7 +92,9 @@ class ChapterWithApps(Chapter):
                 print(f"{app_id(key)}: {reason}")
 
     def _unless_left_out(self, outcome: CheckOutcome, app: Callable[[], App]) -> CheckOutcome:
-        """Return `outcome`, or `not evaluated` if it fails while `--hosts` skips a change of the app."""
+        """Return `outcome`; a failure under `--hosts` becomes `not evaluated` if Marathon's app is missing or
+        differs.
+        """
         if outcome.holds or not self._chapter_run.scope.hosts or self.mode is Mode.VERIFY:
             return outcome
         with Marathon.of(self.site) as marathon:
@@ -108,7 +110,9 @@ class ChapterWithApps(Chapter):
         return None
 
     def _remembered(self, claim: str, app: object = None, again: bool = False) -> RememberedDrill:
-        """Return the drill for a claim. It is due again when `app` or the drilled parameters change."""
+        """Return the drill of a claim, whose last pass the hosts store. It is due again if `app` or
+        parameters change.
+        """
         configuration = [self._drilled_parameters(), app]
         return RememberedDrill(self.hosts("marathon"), claim, configuration, again or self.repeats_drills)
 
@@ -128,8 +132,8 @@ class ChapterWithApps(Chapter):
         is raised.
         """
         drill = self._remembered(claim, again=again)
-        if off := why_off(self.site, drill.again):
-            return self.check(claim, lambda: CheckOutcome.not_applicable(off))
+        if why_disabled := why_off(self.site, drill.again):
+            return self.check(claim, lambda: CheckOutcome.not_applicable(why_disabled))
         reason = "" if self.mode is Mode.VERIFY else drill.why_not_due()
         if not reason and self.mode is not Mode.APPLY:
             for test in (declare_app(str(self.TEMPORARY)), *also):
@@ -172,6 +176,7 @@ class ChapterWithApps(Chapter):
         return step.run(self.mode).results
 
     def _release(self) -> None:
+        """Delete the temporary app from Marathon, if there is one, then release the chapter as the base class does."""
         try:
             self._remove_temporary()
         finally:

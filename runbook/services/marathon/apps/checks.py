@@ -41,11 +41,11 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         replies = [_request_task(task, text, names, addresses) for task in app.instance_tasks]
         missing = len(replies) < app.instances
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
-    wrong = [place for place, reply in replies if not reply.matches]
+    failed_places = [place for place, reply in replies if not reply.matches]
     parts = [f"{len(replies)} of {plural(app.instances, 'instance')} running"] if missing else []
     parts += [finding.summary for finding in findings]
-    if wrong:
-        parts.append(f"{', '.join(wrong)} did not answer '{text}'")
+    if failed_places:
+        parts.append(f"{', '.join(failed_places)} did not answer '{text}'")
     elif replies:
         parts.append(f"{', '.join(place for place, _ in replies)} answered '{text}'")
     rows = [(place, f"{'✓' if reply.matches else '✗'} {reply.excerpt}") for place, reply in replies]
@@ -56,7 +56,7 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
         if not (reply.matches or missing)
     ]
     return CheckOutcome(
-        not (missing or wrong),
+        not (missing or failed_places),
         "; ".join(parts) or "the app has 0 instances",
         pd.DataFrame(rows, columns=["host:port", "answer"]),
         "; ".join(dict.fromkeys(hints)),

@@ -84,7 +84,9 @@ class AppTransition:
 
     @property
     def gate(self) -> str | None:
-        """The gate that the data requires; None if the app has none, or if the change does not concern it."""
+        """`MOVE_DATA` if data may be left or get another writer; `RESTART_STATEFUL` if tasks with data end;
+        else None.
+        """
         if self.leaves_data or (self.shares_data and self._added_instances > 0):
             return MOVE_DATA
         if any(self.adds_writer(item.own) for item in self.shared):
@@ -150,12 +152,14 @@ class AppTransition:
         """Whether the change may start a task on a volume that another task of the app uses at that time."""
         if self.desired is None or not self.starts:
             return False
-        apart = any((rule.attribute, rule.operator) == ("hostname", "UNIQUE") for rule in self._new.constraints)
-        common = [volume for volume in self._new.volumes if not volume.is_per_task]
-        if self._new.instances > 1 and any(not (apart and volume.is_per_host) for volume in common):
+        is_one_per_host = any(
+            (rule.attribute, rule.operator) == ("hostname", "UNIQUE") for rule in self._new.constraints
+        )
+        shared_volumes = [volume for volume in self._new.volumes if not volume.is_per_task]
+        if self._new.instances > 1 and any(not (is_one_per_host and volume.is_per_host) for volume in shared_volumes):
             return True
         in_use = {(volume.storage, volume.name) for volume in self._volumes_before}
-        return self._mixes_versions and any((volume.storage, volume.name) in in_use for volume in common)
+        return self._mixes_versions and any((volume.storage, volume.name) in in_use for volume in shared_volumes)
 
     @property
     def _mixes_versions(self) -> bool:

@@ -133,15 +133,17 @@ class AppStep(ApiStep[Marathon, State]):
         configured = current.get("versionInfo", {}).get("lastConfigChangeAt", "")  # the diff masks each variable
         change = guarded(replace(change, version=configured), self.site, transition)
         transition = replace(transition, restarts=False) if only_scales else transition
-        both = (current, transition.desired or {})
-        demonstration = self.site.improvements.drills and all(is_demonstration(self.name, app) for app in both)
+        definitions = (current, transition.desired or {})
+        demonstration = self.site.improvements.drills and all(is_demonstration(self.name, app) for app in definitions)
         if change.gate or not self.gated or not transition.ending or demonstration:
             return change
         consequence = f"{self.name}: {change.summary}; this {transition.cost}"
         return replace(change, gate=CHANGE, consequence=consequence, evidence=named_tasks(current["tasks"], self.site))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
-        """Return a failing precondition if the change now concerns other data or tasks than its gate named."""
+        """Ask Marathon again. Return a failing precondition if the change now concerns other data or tasks than
+        planned.
+        """
         current = client.find(self.name)
         if current is None:
             return ()
@@ -184,6 +186,7 @@ class AppStep(ApiStep[Marathon, State]):
             raise error
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
+        """Send the request, and write its deployment's id to the journal. Raises AppLocked with the lock explained."""
         try:
             return record_start(self.request(client))
         except AppLocked as locked:
@@ -247,7 +250,9 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
             raise
 
     def _compare_and_warn(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
-        """Return the current app and its differences. Emit warnings of exposed secrets and ignored fields."""
+        """Ask Marathon for the app and its differences. Warn of exposed secrets, ignored fields, unsent
+        dependencies.
+        """
         names = names_of_secrets(self.app)
         exposed = [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]
         if self.name == app_id(self.site.mysql.app) and not self.site.improvements.mysql_password_files:
@@ -289,12 +294,15 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         return with_replacement(change, current)
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
+        """Send the request. It may cancel the deployments that the gate `replace-deployment` named
+        (`change.actions`).
+        """
         if REPLACE in change.gates:
             return AppStep.apply(replace(self, replaces=change.actions), client, change)
         return super().apply(client, change)
 
     def _may_force(self, client: Marathon) -> bool:
-        """Return whether the next request may cancel what locks the app now: only deployments that the gate named."""
+        """Return whether to force the next request: with `force`, or if Marathon lists only locks among `replaces`."""
         if self.force or not self.replaces:
             return self.force
         locking = {deployment["id"] for deployment in client.app(self.name)["deployments"]}
@@ -315,11 +323,13 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         return _plan_wait(state[0])
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
+        """Raise AppInvalid if the update would have to remove a field, which Marathon cannot do. Nothing is sent."""
         current, differences = state
         if current is not None:
             update_of(self.app, differences)
 
     def require_accepted(self, client: Marathon, state: tuple[App | None, list[AppDifference]]) -> None:
+        """Raise StepFailed if a deployment of several apps locks this one, AppInvalid if Marathon would refuse it."""
         current, differences = state
         if current is not None and differences and not self.force:
             require_replaceable(current)
@@ -394,6 +404,7 @@ class ScaledApp(NamedAppStep[App | None]):
         return client.find(self.name)
 
     def plan(self, state: App | None) -> Change | None:
+        """Return the change of the number of instances, with a gate if data or tasks need one; None if it is right."""
         instances = None if state is None else state["instances"]
         if instances == self.instances:
             return None
@@ -464,6 +475,7 @@ def _changes_definition(differences: Sequence[AppDifference]) -> bool:
 
 
 def _summarize_differences(differences: Sequence[AppDifference]) -> Change | None:
+    """Return a change with their diff; None without any. Its summary is one short difference, or the fields' names."""
     if not differences:
         return None
     summary = str(differences[0])

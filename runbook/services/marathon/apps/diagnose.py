@@ -100,21 +100,23 @@ def explain_app(
         return Findings(app_id(name), (Finding("", "Marathon does not answer", error.message, error.hint or ""),))
     if app is None:
         return Findings(app_id(name), ())
-    of_deployments = [
+    deployment_findings = [
         finding
         for deployment in deployments
         for finding in explain_actions(MarathonApp.of(app), deployment, marathon.url)
     ]
     try:
-        findings = [*explain(app, queue, slaves() if slaves else None, since=since), *of_deployments]
+        findings = [*explain(app, queue, slaves() if slaves else None, since=since), *deployment_findings]
     except ServiceError as error:
         unknown = Finding("", "Mesos does not answer", error.message, error.hint or "")
-        findings = [*explain(app, queue, since=since), *of_deployments, unknown]
+        findings = [*explain(app, queue, since=since), *deployment_findings, unknown]
     return _drop_board_commands(app_id(name), findings)
 
 
 def _drop_board_commands(app: str, findings: Iterable[Finding]) -> Findings:
-    """Return the findings without the commands that need a parameter file."""
+    """Return the findings about `app` without the command `runbook board SITE`, whose parameter file is
+    unknown here.
+    """
     return Findings(app, tuple(replace(item, command="") if item.command == BOARD else item for item in findings))
 
 
@@ -132,6 +134,7 @@ def explain_actions(app: MarathonApp, deployment: Mapping[str, Any], url: str) -
 
 
 def _are_tasks_replaced(app: MarathonApp, since: str) -> bool:
+    """Return whether all instances are of version `since` or later, and healthy (without health checks: running)."""
     good = "healthy" if app.health_checks else "running"
     new = [task for task in app.instance_tasks if task.state == good and not task.is_before(since)]
     return len(new) == len(app.instance_tasks) == app.instances

@@ -24,7 +24,7 @@ Slaves: TypeAlias = "ClusterCapacity | pd.DataFrame"
 
 
 def slaves_of(site: Site) -> ClusterCapacity:
-    """Return the slaves of a site as its Marathon sees them. Raises ServiceError if Mesos does not answer."""
+    """Ask Mesos, and Marathon if its role matters, and return the slaves. Raises ServiceError if Mesos is silent."""
     with masters_of(site) as masters:
         capacity = ClusterCapacity(masters.cluster().slaves)
     if not site.having("marathon"):

@@ -32,7 +32,7 @@ def image_step(site: Site, key: str) -> Image:
 
 
 def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Change:
-    """Return `change`, which moves `tags` to other images, with a gate if apps with data run them or may do so.
+    """Ask Marathon, and return `change`, which moves `tags` to other images, gated if apps with data may run them.
 
     Raises StepFailed if MySQL's tag is among them, and does not name its version.
     """

@@ -90,6 +90,7 @@ class OwnApp(DeployedApp):
                     raise StepFailed(f"{self.name} cannot start: {outcome.text}", outcome.hint)
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        """Return a wait for each dependency to be rolled out, followed by the base class's check of the app's data."""
         probes = ((name, partial(dependency_runs, client, name)) for name in self.dependencies)
         waits = (Precondition(f"{name} runs before {self.name}", probe) for name, probe in probes)
         return *waits, *super().preconditions(client, change)
@@ -168,7 +169,7 @@ class AppRollout:
         return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._approval)
 
     def _needs_work(self, step: OwnApp) -> bool:
-        """Return whether the app is missing, differs, is not rolled out, or cannot be read."""
+        """Return whether the app is missing, differs, is not rolled out, or cannot be read; False under `--hosts`."""
         if Scope.of_environment().hosts:
             return False  # the step is skipped
         try:
@@ -179,16 +180,18 @@ class AppRollout:
 
     def _check_instances(self) -> None:
         """Record the check that the existing own apps run all their instances. A missing app is drift already."""
-        listings = [self._select_own_apps(self._listing)]
+        unused_first_reading = [self._select_own_apps(self._listing)]
 
         def read() -> list[App]:
             with AppListing.of(self._site) as listing:
                 return self._select_own_apps(listing)
 
         def probe() -> CheckOutcome:
-            return self._judge_instances(with_known_health(listings.pop(), read) if listings else read())
+            return self._judge_instances(
+                with_known_health(unused_first_reading.pop(), read) if unused_first_reading else read()
+            )
 
-        if listings[0]:
+        if unused_first_reading[0]:
             check("the own apps in Marathon run all their instances", probe, mode=self._mode, interval=2.0)
 
     def _select_own_apps(self, listing: AppListing) -> list[App]:
@@ -196,13 +199,15 @@ class AppRollout:
         return [listed[step.name] for step in self._steps if step.name in listed]
 
     def _judge_instances(self, apps: Sequence[App]) -> CheckOutcome:
-        if short := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
+        """Check that each app is rolled out, or lacks only a restart of outdated tasks, which its step has reported."""
+        if incomplete := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
             hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
-            return CheckOutcome(False, _describe_counts(short), apps_table(short), hint)
+            return CheckOutcome(False, _describe_counts(incomplete), apps_table(incomplete), hint)
         instances = sum(app["instances"] for app in apps)
         return CheckOutcome(True, f"{plural(len(apps), 'app')} with {plural(instances, 'instance')}")
 
     def _combine_errors(self, result: ApplyResult) -> ApplyFailed | GateRefused:
+        """Return one error that lists `_errors` and the skipped apps: GateRefused if all are that, else ApplyFailed."""
         lines = [f"{name} ({self._site.app_origin(name[1:])}): {error}" for name, error in self._errors.items()]
         if dependent := sorted(self._stopped - self._errors.keys()):
             lines.append(f"not changed, because they depend on the apps above: {first(dependent, NAMED)}")

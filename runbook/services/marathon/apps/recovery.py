@@ -109,9 +109,9 @@ class CrashDrill:
         return GateRequest(KILL, f"kill the process of the newest task of {app_id(name)} after its deployment")
 
     def kill(self, hosts: Hosts) -> int:
-        """Kill the task's process group, and return the process id of its shell. Raises StepFailed and HostUnreachable.
+        """Kill the task's process group over SSH, add the kill to the host's state file, and return the shell's pid.
 
-        This is not a `Step`, because there is no desired state: Marathon replaces the task.
+        Raises StepFailed and HostUnreachable. It is no `Step`: there is no desired state, Marathon replaces the task.
         """
         label = f"kill the process of {self.task['id']}"
         begin_change(self.host, label)
@@ -146,7 +146,7 @@ class CrashDrill:
         crashed = self.task["id"]
         before, after = ({task.id: task for task in MarathonApp.of(listed).tasks} for listed in (self.app, app))
         new = [task for name, task in after.items() if name not in before]
-        desired, running = (sum(task.runs for task in tasks.values()) for tasks in (before, after))
+        ran_before, running = (sum(task.runs for task in tasks.values()) for tasks in (before, after))
         parts = [f"process {pid} of {crashed} on {self.host} was killed"]
         failure = app.get("lastTaskFailure") or {}
         if crashed in after:
@@ -156,9 +156,9 @@ class CrashDrill:
         if new:
             places = (f"{task.id} on {task_place(task, self.names)}" for task in new)
             parts.append(f"Marathon started {', '.join(places)}")
-        parts.append(f"{running} of {desired} running")
+        parts.append(f"{running} of {ran_before} running")
         is_replaced = bool(new) and all(task.runs for task in new)
-        holds = crashed not in after and is_replaced and running >= desired
+        holds = crashed not in after and is_replaced and running >= ran_before
         hint = "check Marathon's queue: the delay before the next attempt grows with each failure"
         return CheckOutcome(holds, "; ".join(parts), self._tabulate_tasks(before, after), None if holds else hint)
 
@@ -252,8 +252,8 @@ class HostLosses:
                 lost[host] = "it does not answer over SSH, though its slave is still registered"
         names = {address.rpartition(":")[0]: host for host, address in registrations.addresses.items()} | site.names
         listed = list(map(MarathonTask.of, tasks))
-        spelled = host_names(site, registrations.cluster)
-        names |= {task.host: spelled[task.host] for task in listed if task.host in spelled}
+        known_names = host_names(site, registrations.cluster)
+        names |= {task.host: known_names[task.host] for task in listed if task.host in known_names}
         losses = _find_lost_tasks(registrations.cluster, names, list(apps), listed, lost)
         return cls(lost, tuple(_match_replacements(losses, listed)), names)
 

@@ -34,7 +34,7 @@ def record_start(change: AppChange) -> AppChange:
 
 
 def with_deployments(marathon: Marathon, app: App) -> App:
-    """Return the app with the details of its deployments, and without those that have ended. Raises ServiceError."""
+    """Ask Marathon, and return a copy of `app` with the details of its running deployments. Raises ServiceError."""
     ids = {deployment["id"] for deployment in app["deployments"]}
     if not ids:
         return app
@@ -79,7 +79,7 @@ def _describe_deployment(deployment: Mapping[str, Any]) -> str:
 
 
 def _describe_origin(deployment: str) -> str:
-    """Return who started a deployment, according to the records beside that of the open chapter."""
+    """Return `the run X started` if a recent record's journal has this deployment, else `someone else started …`."""
     chapter = ChapterRun.open_chapter
     directories = []
     if chapter is not None:

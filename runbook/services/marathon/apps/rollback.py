@@ -29,7 +29,7 @@ def _build_undo_transition(marathon: Marathon, app: App, version: str) -> AppTra
 
 
 def rollback_hint(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
-    """Return how to roll a deployment back."""
+    """Return advice to roll back on the board, with a curl command if Marathon shows that no app of it has data."""
     board = "roll the deployment back in `runbook board`"
     command = rollback_command(marathon, deployment)
     return f"{board} or with `{command}`" if command else board

@@ -67,6 +67,7 @@ class Room:
 
     @cached_property
     def _capacity(self) -> ClusterCapacity | None:
+        """The slaves, asked once; None if Mesos does not answer. `take` changes what is in use in them."""
         try:
             return as_capacity(self._ask())
         except ServiceError:

@@ -57,7 +57,7 @@ class DataWriters:
         return cls(site, (app_of(site, key) for key in site.apps), listing)
 
     def beside(self, transition: AppTransition) -> AppTransition:
-        """Return a transition with the other writers of its data, in `shared`.
+        """Return a copy of `transition` whose `shared` lists other writers of its volumes. Marathon may be asked.
 
         Raises StepFailed if it adds a second writer to MySQL's directory, or if Marathon does not list the others.
         """
@@ -87,7 +87,9 @@ class DataWriters:
         return _can_all_hold([*constraints, *other.constraints], self._names)
 
     def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
-        """Raise StepFailed if the app `name` and the writer `other` would share MySQL's data directory."""
+        """Raise StepFailed if `name` writes to MySQL's databases, or is MySQL while a running `other` writes
+        to them.
+        """
         if other.volume is None:
             return
         if other.name == self._mysql and self._has_databases(other.volume):
@@ -166,6 +168,7 @@ def _do_volumes_overlap(volume: DataVolume, other: DataVolume) -> bool:
 
 
 def _contains_volume(outer: DataVolume, inner: DataVolume) -> bool:
+    """Return whether `inner` is the host path `outer` or lies below it, or both are the same named volume."""
     if outer.storage is Storage.PATH and inner.storage is Storage.PATH:
         return f"{inner.name}/".startswith(f"{outer.name.rstrip('/')}/")
     kinds = {outer.storage, inner.storage}  # an external volume is a volume of Docker with a driver
@@ -185,7 +188,7 @@ def _read_pod_constraints(pod: App) -> list[Constraint]:
 
 
 def _can_all_hold(constraints: Sequence[Constraint], names: Mapping[str, str]) -> bool:
-    """Return False only if one constraint lists the values that it allows, and the others exclude each of them."""
+    """Return whether one slave may meet all constraints: False only if the others exclude each value that one lists."""
     for constraint in constraints:
         rules = [rule for rule in constraints if rule.attribute == constraint.attribute and rule.value]
         values = constraint.listed_values

@@ -41,9 +41,11 @@ def stranded_tasks(
     for task in map(MarathonTask.of, tasks):
         if task.is_instance and task.slave_id and not connected.get(task.slave_id):
             apps.setdefault((names.get(task.host, task.host), task.slave_id in connected), []).append(task.app)
-    for (host, listed), own in sorted(apps.items()):
-        subject = f"Marathon lists {plural(len(own), 'task')} ({first(sorted(set(own)), 3)}) on a slave that"
-        if listed:
+    for (host, is_slave_listed), task_apps in sorted(apps.items()):
+        subject = (
+            f"Marathon lists {plural(len(task_apps), 'task')} ({first(sorted(set(task_apps)), 3)}) on a slave that"
+        )
+        if is_slave_listed:
             evidence = f"{subject} does not answer the leader; Mesos gives up on it after its ping timeout"
         else:
             evidence = f"{subject} the leader does not list; {_describe_removal_time(state, time)}"
@@ -51,7 +53,7 @@ def stranded_tasks(
 
 
 def _describe_removal_time(state: ClusterState, time: float) -> str:
-    """Return when the leader removes the slaves that have not registered with it. Each election restarts that time."""
+    """Return a phrase on when the leader gives up on a slave that has not registered since the election, or has."""
     flags = state.flags
     timeout = flags.get("agent_reregister_timeout") or flags.get("slave_reregister_timeout") or "10mins"
     end = datetime.fromtimestamp(state.elected_time or time, UTC) + duration(timeout)

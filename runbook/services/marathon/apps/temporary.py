@@ -142,7 +142,9 @@ class TemporaryApp:
             self._requested, self.instances = False, None
 
     def _deploy_and_wait(self, marathon: Marathon, desired: App) -> CheckOutcome | None:
-        """Deploy `desired`, after deleting a leftover of an earlier run. Return None once it runs, or why not."""
+        """Delete a leftover, deploy `desired` and set `_requested`. Return None once it runs, else the failed
+        outcome.
+        """
         current = marathon.find(self.name)
         if current is not None and not is_temporary(current):
             return CheckOutcome.not_evaluated(f"the id of the temporary app, {self.name}, belongs to another app")
@@ -174,6 +176,7 @@ class NoLeftover(AbsentApp):
     """No temporary app with this id. Deleting one needs no gate; any other app with the id is left alone."""
 
     def plan(self, state: App | None) -> Change | None:
+        """Return the deletion, without a gate, if the app exists and has the runbook's temporary label; else None."""
         if state is None or not is_temporary(state):
             return None
         return replace(self.foreseen(), summary="delete the temporary app that an earlier run left behind")

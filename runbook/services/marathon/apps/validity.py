@@ -67,7 +67,7 @@ def require_free_id(name: str, ids: Iterable[str]) -> None:
 def refusals(
     desired: App, current: App | None, info: Mapping[str, Any], others: Callable[[], list[App]]
 ) -> Iterator[str]:
-    """Yield `field: reason` for each rule that a definition breaks. The arguments are those of `require_valid`."""
+    """Yield `field: reason` for each broken rule; nothing after Marathon 1.1. Arguments: as for `require_valid`."""
     if minor_version(str(info["version"])) > (1, 1):
         return
     app = _merge_update(current, as_request(desired))
@@ -271,6 +271,7 @@ def _get_volume_sizes(app: App) -> dict[str, Any]:
 
 
 def _check_service_ports(name: str, ports: set[int], others: Sequence[App]) -> Iterator[str]:
+    """Yield a reason for each of the service `ports` that an app other than `name` has too."""
     holders = {port: other["id"] for other in others if other["id"] != name for port in service_ports(other)}
     for port in sorted(ports & holders.keys()):
         yield f"container.docker.portMappings: {holders[port]} has the service port {port}"

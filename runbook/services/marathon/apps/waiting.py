@@ -111,7 +111,7 @@ def explain_waiting(app: str, placement: AppPlacement, count: int) -> Iterator[F
 
 
 def explain_slave(app: str, fit: SlaveFit) -> Finding:
-    """Return why a slave does not get a task of an app."""
+    """Return the finding for the first kind of `Shortage` that a slave has; `UNDECIDED` if it lacks nothing known."""
     cause = _BY_SHORTAGE[min(lack.kind for lack in fit.lacks)] if fit.lacks else UNDECIDED
     return cause.finding(fit.slave.hostname, fit.reason, app=app)
 

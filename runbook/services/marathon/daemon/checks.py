@@ -87,7 +87,7 @@ def members_of(site: Site) -> tuple[MarathonMember, ...]:
 
 
 def _read_election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
-    """Return the znode below which the instances elect, and its members. Without members, all searched znodes."""
+    """Read and return the election's znode and members, leader first. Without members, name all searched znodes."""
     paths = [f"{site.marathon.zk_path}/{name}" for name in ("leader-curator", "leader")]
     with session_of(site) as zookeeper:
         for path in paths:
@@ -284,6 +284,7 @@ class Instances:
         return frame if frame["problem"].any() else frame.drop(columns="problem")
 
     def _describe_role(self, view: InstanceView) -> str:
+        """Return `does not answer`, `leader` if ZooKeeper names this instance, or else `standby`."""
         if view.problem is not None:
             return "does not answer"
         return "leader" if view.address == self.elected else "standby"
@@ -313,14 +314,14 @@ class Instances:
         if self.elected is None:
             hint = f"check that {place_of('zk', self.version)} names this ZooKeeper and the same path on every host"
             yield Finding("", "no instance takes part in the election", f"no member below {self.path}", hint)
-        named: dict[str | None, list[str]] = {}
+        hosts_by_leader: dict[str | None, list[str]] = {}
         for name, view in self.answering.items():
-            named.setdefault(view.leader, []).append(name)
-        evidence = "; ".join(f"{leader} according to {', '.join(names)}" for leader, names in named.items())
-        if len(named) > 1:
+            hosts_by_leader.setdefault(view.leader, []).append(name)
+        evidence = "; ".join(f"{leader} according to {', '.join(names)}" for leader, names in hosts_by_leader.items())
+        if len(hosts_by_leader) > 1:
             hint = "wait 10 s for an election; then check ZooKeeper"
             yield Finding("", "the instances name different leaders", evidence, hint)
-        elif self.elected is not None and self.elected not in named:
+        elif self.elected is not None and self.elected not in hosts_by_leader:
             hint = "wait 10 s; then restart the instance that ZooKeeper names"
             evidence = f"{self.elected} according to ZooKeeper; {evidence}"
             yield Finding("", "ZooKeeper and the instances name different leaders", evidence, hint)
@@ -371,7 +372,7 @@ def join_times(site: Site) -> dict[str, float | None]:
 
 
 def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = None) -> CheckOutcome:
-    """Check that another instance can take over from the one on `host`. `hosts`: all with the role."""
+    """Check that the instance on `host` may restart; if it leads, also that no running one has stalled (over SSH)."""
     instances = instances or Instances.ask(hosts.site)
     running = hosts.only(*instances.answering, *instances.misled)
     if instances.leader == host.name:
@@ -397,13 +398,13 @@ def other_settings(site: Site, info: Mapping[str, Any], *, with_flags: bool = Tr
     }
     current = {(section, name): (info.get(section) or {}).get(name) for section, name in desired}
     # Any instance may lead. The steps on its host compare what it keeps as found.
-    kept = {name for host in site.having("marathon") for name in found_flags(site, host.name, "marathon")}
+    kept_as_found = {name for host in site.having("marathon") for name in found_flags(site, host.name, "marathon")}
     if (port := current["http_config", "http_port"]) in site.values_in_use("marathon.http_port"):
         desired["http_config", "http_port"] = port  # any instance may lead
     differences = [
         f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()
-        if name not in kept
+        if name not in kept_as_found
         if current[section, name] is not None and without_digest(str(current[section, name])) != str(value)
         if not any(
             same_machines(host, name, str(current[section, name]), str(value)) for host in site.having("marathon")
@@ -535,7 +536,7 @@ class StoredState:
 
 
 def _read_znode_sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple[str, int]]:
-    """Yield the relative path and the size in bytes of each znode below `path`/`below`.
+    """Yield the relative path and size in bytes of each znode below `path`/`below`, except parents without data.
 
     Up to Marathon 1.3 the znodes are in one directory, later in a tree.
     """

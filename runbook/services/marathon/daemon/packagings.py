@@ -121,6 +121,7 @@ class MarathonPackaging(FlagSource):
         return super().read_as_flag(variable.replace(_COMMAND_PREFIX, self.prefix, 1))
 
     def of_process(self, process: DaemonProcess) -> list[ConfiguredFlag]:
+        """Return the flags of a running Marathon, from its variables and its command line."""
         # It may be of another version than the package, so MARATHON_CMD_* counts as its command line in all of them.
         passed = [flag for flag in super().of_process(process) if flag.variable.startswith(_COMMAND_PREFIX)]
         words = [replace(flag, origin="its command line", variable="") for flag in passed]
@@ -140,6 +141,7 @@ class MarathonPackaging(FlagSource):
         return name, value
 
     def as_variable(self, name: str, value: str | None, path: str, like: str = "") -> Edit:
+        """Return the edit that sets a flag as `MARATHON_NAME` in `path`; as `MARATHON_CMD_NAME` if `like` is such."""
         option, text = self.spelled(name, value)
         prefix = _COMMAND_PREFIX if like.startswith(_COMMAND_PREFIX) else self.prefix
         variable = name if is_variable(name) else prefix + option.upper()
@@ -159,6 +161,7 @@ class MarathonDirectory(MarathonPackaging):
         yield from self.of_arguments(launch)
 
     def files_on(self, host: HostFacts) -> list[HostFile]:
+        """Return the flag files of a host, without links and what lies below them."""
         # The script runs `find -type f`, which follows no link.
         entries = host.value(FileTree(self.directory)) if self.directory else None
         links = tuple(f"{entry.path}/" for entry in entries or () if entry.is_link)
@@ -171,6 +174,7 @@ class MarathonDirectory(MarathonPackaging):
         return {"master": mesos_url, "zk": f"{mesos_url.rpartition('/')[0]}/marathon"}.get(name)
 
     def home(self, name: str, value: str | None) -> Edit:
+        """Return the edit that sets a flag in its own file (`?name` for a switch), or a variable in the defaults."""
         if is_variable(name):
             return self.as_variable(name, value, self.defaults[-1])
         option, text = self.spelled(name, value)
@@ -194,6 +198,7 @@ class MarathonVariables(MarathonPackaging):
     """From 1.5 on: Marathon reads `MARATHON_NAME` itself, and nothing reads the directory."""
 
     def assigned(self, host: HostFacts, launch: Launch) -> Iterator[ConfiguredFlag]:
+        """Yield the flags of the next start: from variables, then application.ini, then the unit's arguments."""
         yield from self.of_variables(launch)
         yield from self.of_words(
             split_words(re.sub(r"(?m)^\s*(#|-[DJ]).*", "", launch.files.get(OPTIONS, ""))), OPTIONS

@@ -52,6 +52,7 @@ class BlockStartForRestore(BlockUnitStart):
         return (PathStatus(self.path), Unit(self.unit))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan to write the drop-in; None if it exists, and systemd has read it or has not loaded the unit."""
         unit = host.value(Unit(self.unit))
         is_in_effect = unit is None or unit.load != "loaded" or self.path in unit.drop_ins
         if self.exists_on(host) and is_in_effect:

@@ -44,7 +44,7 @@ class ElectionNotLogged(FactUnknown):
 
 
 def is_stalled(host: HostFacts) -> bool:
-    """Return whether the last events of the election since Marathon's start show a stall.
+    """Return whether Marathon's log ends with a defeat and a new join without an offer to lead; False if it is down.
 
     Raises ElectionNotLogged if there are none, and FactUnknown.
     """
@@ -72,9 +72,10 @@ def logs_stall(host: HostFacts) -> bool:
 
 
 def has_stalled(host: HostFacts, joined: JoinTimes) -> bool:
-    """Return whether the instance has stalled, by its log; if that shows nothing, by its time of joining.
+    """Return whether the log shows a stall. If it shows no election at all, return False or raise, as follows.
 
-    Raises ElectionNotLogged if it joined long after its start, FactUnknown and ServiceError.
+    False: the instance is down, leads, or joined the election at its start. Otherwise ElectionNotLogged is raised. Also
+    raises FactUnknown and ServiceError.
     """
     try:
         return is_stalled(host)

@@ -128,7 +128,7 @@ def desired(site: Site, host: HostParameters) -> DesiredSettings:
 
 
 def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]:
-    """Return the steps that make edits. The last one fails if the directory would keep Marathon from starting."""
+    """Return the steps that write `edits`. Up to 1.4, the last moves rpm's leftovers away, and fails at a bad flag."""
     source, urls = flag_source(site), [edit for edit in edits if edit.name in _DIGESTS and not edit.variable]
     digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
     files = [url_file(edit.path, edit.value, _DIGESTS[edit.name]) for edit in urls if edit.value]
@@ -141,15 +141,15 @@ def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]
 def start_steps(
     site: Site, host: HostParameters, flags: Flags, hosts: Hosts | None = None, *, awaits_mesos: bool = False
 ) -> tuple[Step, ...]:
-    """Return the steps of 4.2: the settings, the reports of drift, and the daemon.
+    """Return the steps of 4.2: write the settings, report drift and correct permissions, then run the daemon.
 
     Raises StepFailed if the settings cannot be put in force.
     """
-    own = desired(site, host)
+    own_flags = desired(site, host)
     for name, url in (("master", site.mesos_zk), ("zk", site.marathon_zk)):
-        if own[name] is None:  # as found: the start script derives it
+        if own_flags[name] is None:  # as found: the start script derives it
             ZnodeFlag(flags, name, url).require_same(changes=False)
-    edits = edits_for({**own, **flags.declared}, flags)
+    edits = edits_for({**own_flags, **flags.declared}, flags)
     daemon = replace(service(site, host, hosts, edits), awaits_mesos=awaits_mesos)
     return *written(site, edits, flags), *drift(site, flags), daemon
 
@@ -165,7 +165,7 @@ def place_of(flag: str, version: str) -> str:
 
 
 def flag_source(site: Site) -> packagings.MarathonPackaging:
-    """Return the packaging of the version in the parameters."""
+    """Return where and how the package of `marathon.version` takes its flags, and which of them the runbook sets."""
     version = version_numbers(site.marathon.version)
     own = {"master", "zk", "hostname", "http_port", "LIBPROCESS_IP", "LIBPROCESS_PORT"}
     kind: type[packagings.MarathonPackaging] = packagings.MarathonDirectory
@@ -193,16 +193,20 @@ def flag_source(site: Site) -> packagings.MarathonPackaging:
 
 
 def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
-    """Return the steps that report changes made by others to the unit, flags, permissions and processes."""
+    """Return the steps against changes made outside the runbook. Only `DaemonPaths` repairs: owners and modes.
+
+    The others report an edited unit, undeclared flags and processes outside the unit. With `marathon.credentials`, the
+    first fails if Marathon would not ask for them.
+    """
     paths: tuple[str, ...] = ("/etc/default", DEFAULTS)
     paths += (CONF.rpartition("/")[0], CONF, ENVIRONMENT) if reads_directory(site) else (packagings.OPTIONS,)
-    protected = AsksForCredentials(
+    credentials_check = AsksForCredentials(
         flags.source, (*CREDENTIALS, "plugin_conf"), "marathon.credentials", declared=flags.declared
     )
-    own = (restore_guard.DROP_IN, flags.source.drop_in)
+    own_drop_ins = (restore_guard.DROP_IN, flags.source.drop_in)
     return (
-        *([protected] if site.marathon.credentials else []),
-        PackagedUnit(PROGRAM, site.marathon.package, own, allowed=site.marathon.allowed_drop_ins),
+        *([credentials_check] if site.marathon.credentials else []),
+        PackagedUnit(PROGRAM, site.marathon.package, own_drop_ins, allowed=site.marathon.allowed_drop_ins),
         ForeignFlags(flags.source, frozenset({*site.marathon.allowed_flags, *flags.declared})),
         DaemonPaths(PROGRAM, paths, directories=(CONF,) if reads_directory(site) else ()),
         StrayDaemons(PROGRAM, _NAMES, _WORD),
@@ -274,6 +278,7 @@ class MarathonService(ConfiguredDaemon):
         return super()._compare_process(host) | (stall if stalls.logs_stall(host) else {})
 
     def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        """Return the base's reasons to restart, and `libmesos` if that library was or will be replaced."""
         reasons = super()._find_unloaded_updates(host, pending)
         if replaced_libraries(host, self.unit_on(host).main_pid, "libmesos-"):
             reasons.append("libmesos")

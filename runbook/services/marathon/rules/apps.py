@@ -161,7 +161,7 @@ def endless(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, reads_host: bool) -> Finding:
-    """Return the finding for an app's last failure. With `reads_host`, also read its stderr and the slave's log."""
+    """Return the finding for an app's last failure. `reads_host`: also use its stderr, slave log, ports and Docker."""
     failure, site = app.raw["lastTaskFailure"], cluster.site
     name = _resolve_host_name(cluster, failure["host"])
     stderr: Sequence[str] = ()
@@ -193,13 +193,14 @@ def _read_log_end(host: HostFacts, path: str, size: int) -> Sequence[str]:
 
 
 def _find_oom_kills(host: HostFacts, slave_id: str, run: str) -> list[str]:
-    """Return Docker's report if the kernel killed the container of a run. From Mesos 1.4 on, names lack the slave."""
+    """Return a line if Docker marks the container of this run OOMKilled. From Mesos 1.4 on, names lack the slave."""
     containers = host.existing(map(InspectedContainer, (f"mesos-{slave_id}.{run}", f"mesos-{run}")))
     killed = [container for container in containers if container.inspected["State"].get("OOMKilled")]
     return [f"Docker reports OOMKilled for {container.name}" for container in killed]
 
 
 def _add_port_holder(host: HostFacts, finding: Finding) -> Finding:
+    """Return `finding` with the process that listens on the port in its evidence; unchanged if none is found."""
     ports = [int(port) for port in re.findall(r":(\d+)(?: failed|: bind)", finding.evidence)]
     with suppress(RunbookError):
         for holder in listeners(host, ports):
@@ -241,7 +242,7 @@ def _list_absent_slaves(cluster: ClusterReading) -> list[str]:
 
 
 def _attribute_to_app(cluster: ClusterReading, app: MarathonApp, finding: Finding) -> Finding:
-    """Return the finding with the app as its subject, and with the command for a rollback if that is safe."""
+    """Return a copy about the app, with its host in the evidence. A lasting cause gets a safe rollback's command."""
     if finding.subject:
         host = _resolve_host_name(cluster, finding.subject)
         finding = replace(finding, evidence=f"{host}: {finding.evidence}", involves=(host, *finding.involves))

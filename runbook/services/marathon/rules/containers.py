@@ -57,7 +57,7 @@ SUSPENDED = KnownCause(
 
 @host_rule(Area.APPS, "orphaned containers", ORPHAN, foresees=True)
 def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find the containers of Mesos whose task the leader does not list, in any framework."""
+    """Find Mesos' containers whose task is unknown to the leader or ended over 60 s ago, if the slave is connected."""
     containers = _list_task_containers(host)
     if not containers:
         return

@@ -96,20 +96,22 @@ def leaders(cluster: ClusterReading) -> list[str]:
 @cluster_rule(Area.MARATHON, "leader", SILENT, NO_LEADER)
 def leader(cluster: ClusterReading) -> Iterator[Finding]:
     """Find the instances that do not serve, and whether the others have one leader."""
-    views, named = instance_views(cluster), leaders(cluster)
+    views, leader_hosts = instance_views(cluster), leaders(cluster)
     for view in views:
         if not serves(view):
-            yield SILENT.finding(view.name, view.problem or "it knows no leader", involves=named, program="marathon")
-    if len(named) != 1:
+            yield SILENT.finding(
+                view.name, view.problem or "it knows no leader", involves=leader_hosts, program="marathon"
+            )
+    if len(leader_hosts) != 1:
         evidence = f"{sum(map(serves, views))} of {plural(len(views), 'instance')} serve"
-        if named:
-            evidence += f"; {' and '.join(named)} lead"
+        if leader_hosts:
+            evidence += f"; {' and '.join(leader_hosts)} lead"
         yield NO_LEADER.finding("", evidence, involves=(view.name for view in views))
 
 
 @cluster_rule(Area.MARATHON, "framework", FRAMEWORK_REMOVED, DISCONNECTED, ANSWERS_LOST)
 def framework(cluster: ClusterReading) -> Iterator[Finding]:
-    """Find a Marathon that has lost its framework. It answers and lists its tasks all the same."""
+    """Find a serving Marathon whose framework Mesos has removed or lists as inactive, and the master's log on why."""
     view = next(filter(serves, instance_views(cluster)), None)
     if view is None or not cluster.site.having("mesos_master"):
         raise CannotTell
@@ -139,7 +141,7 @@ RULES = (naming_flag_files(log_rule(MarathonDaemon, OF_MARATHON, works=_is_servi
 
 @host_rule(Area.MARATHON, "flags", OTHER_ZNODE, FOREIGN_IP, WRONG_NAME)
 def flags_of_instance(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Compare the flags with which an instance runs, or would start, with the parameters and with its host."""
+    """Find another znode in `--master` or `--zk`, a foreign LIBPROCESS_IP, and a hostname that peers cannot reach."""
     site = cluster.site
     flags = Flags.read(flag_source(site), host)
     yield from other_znode(cluster, host, flags, "master", site.mesos_zk, chapter=4)

@@ -57,10 +57,10 @@ REPEATED = KnownCause(
 
 @cluster_rule(Area.SLAVES, "spare capacity", TOO_FULL, foresees=True)
 def spare_capacity(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
-    """Yield whether all tasks fit if the largest slave is lost, for each role and resource, and for each port range."""
+    """Yield a gauge for each role, resource and port range in use, and a warning if it overflows without one slave."""
     state, limits = leader_state(cluster), cluster.limits
-    account = ClusterCapacity(slave for slave in state.slaves if slave.active)
-    if not account.slaves:
+    capacity = ClusterCapacity(slave for slave in state.slaves if slave.active)
+    if not capacity.slaves:
         return
     demand: dict[str, MesosAmounts] = defaultdict(MesosAmounts)
     for framework in state.frameworks:
@@ -68,10 +68,10 @@ def spare_capacity(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
     for resource, unit in UNITS.items():
         used = {role: amounts.amount(resource) for role, amounts in demand.items()}
         for role in sorted(used):
-            rest, lost = account.after_worst_loss(resource, role, used)
+            rest, lost = capacity.after_worst_loss(resource, role, used)
             what = unit if role == "*" else f"{unit} for role {role}"
             yield from _judge_spare_amount(what, used[role], rest, lost.hostname, limits)
-    yield from _judge_port_ranges(account.slaves, limits)
+    yield from _judge_port_ranges(capacity.slaves, limits)
 
 
 def _judge_port_ranges(slaves: Collection[SlaveRecord], limits: Thresholds) -> Iterator[Finding | Gauge]:
@@ -101,16 +101,16 @@ def _judge_spare_amount(
 
 @cluster_rule(Area.APPS, "room for each task", CROWDED_OUT, foresees=True)
 def crowded_out(cluster: ClusterReading) -> Iterator[Finding]:
-    """Find the slaves whose tasks would find no room elsewhere. Those with the largest tasks are examined first."""
+    """Find slaves whose loss leaves tasks without resources. A large cluster is sampled, the largest tasks first."""
     if cluster.limits.capacity_percent > 100:  # a higher limit accepts that tasks wait
         return
-    account = ClusterCapacity(slave for slave in leader_state(cluster).slaves if slave.active)
+    capacity = ClusterCapacity(slave for slave in leader_state(cluster).slaves if slave.active)
     apps, names = _list_apps(cluster), slave_hosts(cluster)
     by_size = sorted(apps, key=lambda app: app.resources.mem)
     largest = {task.slave_id: app.resources.mem for app in by_size for task in app.instance_tasks}
-    slaves = sorted(account.slaves, key=lambda slave: largest.get(slave.id, 0.0), reverse=True)
+    slaves = sorted(capacity.slaves, key=lambda slave: largest.get(slave.id, 0.0), reverse=True)
     for slave in slaves[: 1 + PLACEMENTS // (1 + sum(len(app.tasks) for app in apps))]:
-        if waiting := list(account.crowded_out(slave, apps)):
+        if waiting := list(capacity.crowded_out(slave, apps)):
             evidence = f"no other slave has room for a task of {first(waiting, 3)}"
             finding = CROWDED_OUT.finding(names.get(slave.hostname, slave.hostname), evidence)
             yield replace(finding, items=tuple(waiting))
@@ -132,8 +132,8 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
                 failed[task.name].append(task)
                 owners[task.name] = framework.id
     frequent = [tasks for tasks in failed.values() if len(tasks) >= limits.task_failures]
-    excused = _find_ended_by_runbook(cluster, [task for tasks in frequent for task in tasks])
-    remaining = ([task for task in tasks if task not in excused] for tasks in frequent)
+    ended_by_runbook = _find_ended_by_runbook(cluster, [task for tasks in frequent for task in tasks])
+    remaining = ([task for task in tasks if task not in ended_by_runbook] for tasks in frequent)
     repeated = [tasks for tasks in remaining if tasks and len(tasks) >= limits.task_failures]
     apps = {app.id: app for app in _list_apps(cluster)} if repeated else {}
     for position, tasks in enumerate(sorted(repeated, key=len, reverse=True)):
@@ -142,7 +142,7 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
         app = apps.get(app_of_task(last.id) or "")
         if app is None and _is_marathon(cluster, owners[last.name]):  # the app was removed, and fails no more
             continue
-        if app is None or not app.raw.get("lastTaskFailure") or failed[last.name][-1] in excused:
+        if app is None or not app.raw.get("lastTaskFailure") or failed[last.name][-1] in ended_by_runbook:
             finding = REPEATED.finding(app.id if app else last.name, f"{evidence} {last.state}")
             yield replace(finding, measure=len(tasks))
             continue

@@ -67,7 +67,7 @@ def of_registry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.HOST, "expiry of certificates", EXPIRES, FOREIGN, foresees=True)
 def expiry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
-    """Find certificates that expire soon, and unusable ones that the site's registry does not need."""
+    """Yield a gauge for each certificate, and a finding if it expires soon, or is unusable and of another registry."""
     limit = cluster.limits.certificate_days
     for certificate in _read_certificates(cluster, host, [CERTIFICATE_FILE, *_list_trusted_files(host)]):
         severity = Severity.OK
@@ -105,6 +105,7 @@ def _is_in_use(site: Site, path: str) -> bool:
 
 
 def _find_unusable(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[Finding]:
+    """Yield a finding for each of `paths` that the site's TLS registry needs, and that is expired or unreadable."""
     for certificate in _read_certificates(cluster, host, [path for path in paths if _is_in_use(cluster.site, path)]):
         if not certificate.days:
             cause = EXPIRED if certificate.is_readable else UNREADABLE

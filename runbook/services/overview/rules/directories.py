@@ -78,12 +78,14 @@ def mysql_directory(site: Site, name: str) -> str | None:
 
 
 def _read_or_default(read: Callable[[], Iterable[str]], expected: list[str]) -> list[str]:
+    """Return the paths from `read`, or `expected` if it finds none or raises StepFailed."""
     with suppress(StepFailed):  # the rules of that daemon report why
         return list(read()) or expected
     return expected
 
 
 def _list_container_mounts(host: HostFacts) -> Iterator[str]:
+    """Yield the host paths to which running containers may write, except task sandboxes and system paths."""
     rows = host.value(RunningContainers()) or ()
     for container in host.existing(InspectedContainer(row.id) for row in rows):
         # Each task mounts its sandbox, which the slave's work_dir stands for.

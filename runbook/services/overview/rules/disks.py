@@ -230,6 +230,7 @@ def mounted(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 def _list_boot_mounts(host: HostFacts) -> Iterator[PurePosixPath]:
+    """Yield the mount points in /etc/fstab, except those with `noauto`."""
     for line in (text_of(host, "/etc/fstab") or "").splitlines():
         match line.split():
             case [device, mount, _, options, *_] if not device.startswith("#") and "noauto" not in options.split(","):
@@ -250,7 +251,7 @@ def durable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 def log_sizes(site: Site, host: HostFacts) -> dict[str, int]:
-    """Return the kB in each directory of logs, without those that take too long to measure."""
+    """Return the kB in each log directory, except those below /var/log and those that take too long to measure."""
     directories = written_directories(site, host)
     paths = [path for path in directories if directories[path] is LOGS or re.fullmatch(".*/logs?(/.*)?", path)]
     usages = [QuickUsage(path) for path in paths if not path.startswith(f"{SYSTEM_LOGS}/")]

@@ -170,7 +170,9 @@ def log(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 def _read_recent_messages(host: HostFacts) -> Sequence[str]:
-    """Return the kernel's messages of the last `RECENT` seconds. Raises CannotTell if the host has no such log."""
+    """Return the kernel's last 15 min of messages from the journal, or else kern.log. Raises CannotTell
+    without both.
+    """
     if host.need(Platform()).has_systemd:
         return host.need(JournalLines(("--since", f"{RECENT} sec ago", "_TRANSPORT=kernel"), 1000)).lines
     # Without a journal, syslog's lines carry the seconds since the boot.

@@ -21,7 +21,10 @@ NAMED = 2
 
 
 def with_large_files(finding: Finding, host: HostFacts, space: DiskSpace, contents: Mapping[str, Content]) -> Finding:
-    """Return the finding about a full disk with its largest files, if any is large. `contents`: its directories."""
+    """Search a full disk, and return `finding` with its two largest files. `contents`: its directories.
+
+    If one is a container's log, the hint and the command are replaced by those that empty it.
+    """
     of_docker = [f"{path}/containers" for path, content in contents.items() if content is DOCKER]
     likely = [path for path, content in contents.items() if content in (LOGS, SANDBOXES)]
     least = int(space.used * SHARE)
@@ -36,11 +39,12 @@ def with_large_files(finding: Finding, host: HostFacts, space: DiskSpace, conten
         log = re.fullmatch(r"(.*)/([0-9a-f]{64})/\2-json\.log", path)
         if log and log[1] in of_docker:
             return _blame_container_log(finding, path, sizes[path], _describe_container(host, log[2]))
-    named = [f"{size(sizes[path])} in {path}" for path in largest]
-    return replace(finding, evidence="; ".join([finding.evidence, *named]))
+    descriptions = [f"{size(sizes[path])} in {path}" for path in largest]
+    return replace(finding, evidence="; ".join([finding.evidence, *descriptions]))
 
 
 def _describe_container(host: HostFacts, container_id: str) -> str:
+    """Return a phrase for a container: by its Marathon app, else its name, or by its id if it cannot be inspected."""
     container = host[InspectedContainer(container_id)]
     if not isinstance(container, Found):
         return f"the container {container_id[:12]}"

@@ -97,7 +97,9 @@ def names(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.HOST, "routes", ROUTE_REJECTS, LOOPBACK_DOWN)
 def routes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find routes without an interface that are the best ones to other hosts, in /proc/net/route."""
+    """Find routes that discard the packets for another host (/proc/net/route), and a loopback interface that
+    is down.
+    """
     table = list(_parse_routes(text_of(host, "/proc/net/route") or ""))
     for peer in (peer for peer in cluster.site.hosts if peer.name != host.name):
         address = _as_address(peer.address)

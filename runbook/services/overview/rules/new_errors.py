@@ -93,6 +93,7 @@ class ServerLog:
 
 
 def _read_daemon(kind: type[HostDaemon], cluster: ClusterReading, host: HostFacts) -> ServerLog | None:
+    """Return the error lines that the daemon `kind` has logged on a host; None if it does not run."""
     daemon = kind(cluster, host)
     if daemon.process is None:  # other rules tell why
         return None
@@ -109,7 +110,7 @@ def _count_hours(cluster: ClusterReading) -> int:
 
 
 def _search_output(daemon: HostDaemon) -> list[str]:
-    """Return the errors in the output of a daemon, in any layout."""
+    """Return a daemon's error lines from its container's log, else from syslog without systemd, else the journal."""
     host = daemon.host
     if daemon.container:
         details = daemon.container.details
@@ -124,6 +125,7 @@ def _search_output(daemon: HostDaemon) -> list[str]:
 
 
 def _search_container(cluster: ClusterReading, host: HostFacts, container: ContainerDetails) -> list[str]:
+    """Return a container's recent error lines; if Docker cannot search its log, its last lines, unfiltered."""
     answer = host[ContainerMatches(container.id, LINES, hours=_count_hours(cluster), pattern=_LEVEL, ignored=_ROUTINE)]
     if isinstance(answer, Found):
         return answer.value.stamped_since(int(container.started))
@@ -195,6 +197,7 @@ RULES = tuple(map(_make_rule, _READERS))
 
 
 def _quote_errors(cause: KnownCause, host: str, log: ServerLog, errors: Sequence[str]) -> Finding:
+    """Return a finding that quotes the last three `errors` of a log, counts the others, and has its log command."""
     lines = [f"{log.program}: {line[:400]}" for line in errors[-QUOTED:]]
     if earlier := errors[:-QUOTED]:
         lines.append(f"and {plural(len(earlier), 'earlier error')}")

@@ -128,6 +128,7 @@ def of_docker(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 def _read_installed_versions(cluster: ClusterReading, role: Role) -> dict[str, str]:
+    """Return the package version of a role by host name, without the hosts on which it is missing or unreadable."""
     versions = {}
     for host in cluster.site.having(role):
         with suppress(RunbookError):  # the rule `packages` reports such a host
@@ -136,6 +137,7 @@ def _read_installed_versions(cluster: ClusterReading, role: Role) -> dict[str, s
 
 
 def _report_mixed_versions(cause: KnownCause, by_host: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield one finding with the hosts of each version, if these differ in more than a distribution's suffix."""
     hosts: dict[str, list[str]] = {}
     for host, version in by_host.items():
         hosts.setdefault(version, []).append(host)

@@ -113,7 +113,7 @@ def _describe_wrong_members(member: ZooKeeperDaemon) -> Iterator[str]:
 
 @member_rule("myid", MYID_MISSING, MYID_MISPLACED, MYID_WRONG)
 def myid(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find a myid that is missing, or is not the member's."""
+    """Find a myid that is missing, misplaced or wrong. The finding's command rewrites it, if that alone is safe."""
     report = member.report
     if _is_alone(member) or not report.same_data_dir or not is_directory(member.host, report.data):
         return  # other rules find the wrong directory

@@ -64,6 +64,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @cached_property
     def own_process(self) -> ProcessDetails | None:
+        """The member's process: that of the pid file or unit, else any of its servers; None if it has a container."""
         report = self.report
         if self.container is not None:
             return None
@@ -72,6 +73,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @cached_property
     def unit_name(self) -> str:
+        """The unit that started the process; else the first existing one of `_UNITS`; else `zookeeper`."""
         if self.own_process is not None and (unit := unit_of(self.host, self.own_process)):
             return unit.removesuffix(".service")
         return next((name for name in _UNITS if self.host.value(Unit(name))), self.name)
@@ -103,6 +105,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @property
     def was_killed(self) -> bool:
+        """Whether it was killed. Without a unit: its pid file is left, the process is gone, and no error was logged."""
         if not self._has_left_pid:
             return super().was_killed
         return self.report.member.files.named_process is None and not self.has_logged_its_end
@@ -121,7 +124,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @cached_property
     def complaints(self) -> list[str]:
-        """The masked warnings and errors since the last start: from the log files, then the unit or container."""
+        """The last masked warnings and errors since the start: from the log files, then the unit or container."""
         in_files = [] if self.container else list(self.report.complaints)
         if self.container or self.unit is not None:
             return in_files + warnings_among(recent_lines(self))
@@ -138,12 +141,14 @@ class ZooKeeperDaemon(HostDaemon):
         return MemberGuard(self.cluster.site, self.cluster.hosts)
 
     def change_by_chapter(self) -> Change:
+        """Return the start or restart that chapter 1 would make after writing myid and zoo.cfg, for the guard."""
         written = "\n".join([myid_path(self.site), zoo_cfg_path(self.site)])
         if self.process is None:
             return Change("start", observed=written, actions=("start",))
         return Change("restart", observed=written, actions=("stop", "start"))
 
     def require_former_state(self) -> None:
+        """Raise StepFailed if the member has no data files, and the others have no quorum from which to copy them."""
         report = self.report
         if not (report.files or report.txn_files or self.others_have_quorum):
             raise StepFailed(
@@ -165,6 +170,9 @@ class ZooKeeperDaemon(HostDaemon):
         )
 
     def why_not_at_boot(self) -> str:
+        """Return why the member would not start at boot; empty if a unit, init script, rc.local or crontab
+        starts it.
+        """
         if self.container:
             return super().why_not_at_boot()
         if any(boot_starters(self.host)):
@@ -183,6 +191,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     @property
     def manual_start(self) -> str:
+        """The sh command that starts the member: its unit's, else zkServer.sh in the log directory, as its user."""
         if self.start_command:
             return self.start_command
         start = f"cd {shlex.quote(self.site.zookeeper.log_dir)} && {shlex.quote(self._script)} start"

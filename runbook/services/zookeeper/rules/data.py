@@ -60,20 +60,20 @@ SEVERAL_OWNERS = KnownCause(
 
 @member_rule("data directory", NO_DATA_DIRECTORY, NO_ACCESS, CANNOT_WRITE, SEVERAL_OWNERS)
 def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
-    """Find a data directory that is missing, or that the member's user may not write."""
+    """Find a data directory that is missing, that the member's user cannot use, or whose files have several owners."""
     report, host = member.report, member.host
     if not is_directory(host, report.data):
         yield member.finding(NO_DATA_DIRECTORY, f"{report.data} does not exist")
         return
     directories = host.existing(map(PathStatus, dict.fromkeys([report.data, *report.stores])))
-    culprits = _list_denied_files(member, directories)
+    denied = _list_denied_files(member, directories)
     owners = sorted({file.owner for file in (*report.files, *report.txn_files)})
-    if foreign := [item for item in culprits if item.owner != member.user or not item.mode & 0o200]:
+    if foreign := [item for item in denied if item.owner != member.user or not item.mode & 0o200]:
         item, paths = foreign[0], shlex.join(item.path for item in directories)
         evidence = f"{member.user} has no access to {item.path} (owner {item.owner}, mode {item.mode:o})"
         repair = f"chown -R {shlex.quote(member.user)} {paths} && chmod -R u+rwX {paths}"
         yield member.then_start(member.finding(NO_ACCESS, evidence), repair)
-    elif unwritable := [item.path for item in culprits if item.kind == "directory"]:
+    elif unwritable := [item.path for item in denied if item.kind == "directory"]:
         finding = member.finding(CANNOT_WRITE, f"{unwritable[0]} cannot be written, although {member.user} owns it")
         yield replace(finding, command=f"lsattr -d {shlex.quote(unwritable[0])}; cat /proc/mounts")
     elif len(owners) > 1:
@@ -129,7 +129,7 @@ def data_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 
 def _describe_damaged_files(report: MemberReport) -> list[str]:
-    """Describe the damaged files in dataDir."""
+    """Return a text for each damaged log or epoch file in dataDir, and for the snapshots if all are damaged."""
     # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
     snapshots = [file for file in report.files if file.name.startswith("snapshot.")]
     damaged = [damage for file in report.files if file not in snapshots and (damage := file.damage())]
@@ -139,6 +139,7 @@ def _describe_damaged_files(report: MemberReport) -> list[str]:
 
 
 def _build_damage_finding(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> Finding:
+    """Return the finding of damaged data. If the others have a quorum, its command may move `stores` aside."""
     finding = member.finding(DAMAGED, evidence, why=_describe_quorum(member), stores=stores)
     if member.others_have_quorum:
         return moved_aside(member, finding, stores)

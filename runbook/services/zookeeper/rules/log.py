@@ -50,14 +50,15 @@ def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     if _is_explained(member):
         return
     causes = NOT_STARTING if member.process is None else NOT_SERVING
-    revealed = dict(logged(complaints, causes))
-    if cause := next((cause for cause in causes if cause in revealed), None):
-        yield _build_log_finding(member, cause, f"log: {revealed[cause]}")
+    lines_by_cause = dict(logged(complaints, causes))
+    if cause := next((cause for cause in causes if cause in lines_by_cause), None):
+        yield _build_log_finding(member, cause, f"log: {lines_by_cause[cause]}")
     elif member.process is None:
         yield from _explain_exit(member, complaints)
 
 
 def _explain_exit(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterator[Finding]:
+    """Yield misplaced data files if there are any; otherwise the member's last error, unless it was just killed."""
     if misplaced := list(_find_misplaced_files(member)):
         yield from misplaced
     elif member.is_restarting or not member.was_killed:
@@ -65,6 +66,7 @@ def _explain_exit(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterato
 
 
 def _build_log_finding(member: ZooKeeperDaemon, cause: KnownCause, evidence: str) -> Finding:
+    """Return the finding for a logged cause, with the repair if a copy of the leader's data would fix it."""
     finding = member.finding(cause, evidence)
     if cause.id in _FROM_THE_LEADER:
         return data.moved_aside(member, finding, member.report.stores)

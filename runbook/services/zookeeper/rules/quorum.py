@@ -67,20 +67,21 @@ OUT_OF_SYNC = KnownCause(
 def quorum(cluster: ClusterReading) -> Iterator[Finding]:
     """Find a lost quorum, several leaders, and members that are standalone, not serving or out of sync."""
     reported = ensemble(cluster)
-    lone = [member for member in reported.members if member.mode == "standalone" and len(reported.members) > 1]
+    standalone = [member for member in reported.members if member.mode == "standalone" and len(reported.members) > 1]
     silent = [member for member in reported.members if member.stats is None]
     has_quorum = bool(reported.leaders) or any(member.mode in ("follower", "observer") for member in reported.members)
-    for member in lone:
+    for member in standalone:
         yield STANDALONE.finding(member.host, "it reports the mode standalone")
     if not has_quorum:
-        yield _build_no_quorum_finding(reported, lone)
+        yield _build_no_quorum_finding(reported, standalone)
         return
     for member in silent:
         yield NOT_SERVING.finding(member.host, member.problem, logs=cluster.site.on(member.host).zookeeper.log_dir)
-    yield from _find_leader_problems(reported, all_serve=not silent and not lone)
+    yield from _find_leader_problems(reported, all_serve=not silent and not standalone)
 
 
 def _build_no_quorum_finding(asked: Ensemble, lone: Sequence[EnsembleMember]) -> Finding:
+    """Return the finding of a lost quorum, with the voters that answer. `lone`: standalone ones, which do not count."""
     running = [voter.host for voter in asked.voters if voter.runs and voter not in lone]
     needed = f"a quorum needs {asked.majority} of {plural(len(asked.voters), 'voter')}"
     evidence = f"answering: {', '.join(running) or 'none'}; {needed}"
@@ -88,6 +89,7 @@ def _build_no_quorum_finding(asked: Ensemble, lone: Sequence[EnsembleMember]) ->
 
 
 def _find_leader_problems(asked: Ensemble, *, all_serve: bool) -> Iterator[Finding]:
+    """Yield a finding if several members lead, or if all serve but the one leader has followers out of sync."""
     if len(asked.leaders) > 1:
         names = [member.host for member in asked.leaders]
         yield SEVERAL_LEADERS.finding("", f"{' and '.join(names)} lead", involves=names)
