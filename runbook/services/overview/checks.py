@@ -469,7 +469,7 @@ def _measure_image_space(site: Site, report: HostReport) -> dict[str, tuple[floa
 
 
 def _check_address(report: HostReport, first_host: HostParameters) -> Finding:
-    """Check that the address leads to one of the host's interfaces. `first_host`: the first host that is this machine."""
+    """Check that the address is on one of the host's interfaces. `first_host`: the first that is the same machine."""
     address, machine = report.host.address, report.machine
     loopback = loopback_names(report.facts, address)
     if mapped := [entry for entry in loopback if entry[0] == address]:
