@@ -254,6 +254,7 @@ def _find_signs_among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[st
 
 
 def _ask_marathon_instances(site: Site) -> list[InstanceView]:
+    """Return each Marathon instance's own address and the leader that it names; [] if the site has no Marathon."""
     if not site.having("marathon"):
         return []
     with Marathon.of(site) as marathon:
@@ -266,10 +267,10 @@ def _find_signs_in_marathon(views: Sequence[InstanceView], lost: Mapping[str, st
     Only the leader matters: a standby holds nothing that a successor could take from it.
     """
     leaders = {view.leader for view in views if view.leader}
-    strangers = sorted(leaders - {view.address for view in views})
-    for name in _match_lost_hosts(strangers, lost):
+    unknown_leaders = sorted(leaders - {view.address for view in views})
+    for name in _match_lost_hosts(unknown_leaders, lost):
         yield f"Marathon's leader is on {name}"
-    for leader in strangers:
+    for leader in unknown_leaders:
         if not is_numeric(without_port(leader)):  # a lost host cannot report its names
             names = " or ".join(lost.values())
             yield f"Marathon's leader {leader} could not be resolved to a remaining host: it may be on {names}"

@@ -121,7 +121,9 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
 
 
 def describe_hosts(draft: Draft, site: Site, path: Path) -> list[Finding]:
-    """Add `as_found` to the draft of `site`, and drop what it displaces. Return the findings that remain."""
+    """Read the hosts, add `as_found` to `draft`, and drop the parameters that it overrides. Return the differences,
+    mistakes and skipped services as findings.
+    """
     as_found.keep_flags(draft, site)
     _, site = accepted(draft, path)
     as_found.drop_displaced(draft, site)
@@ -178,8 +180,8 @@ def _report_removal(draft: Draft, problem: Problem) -> None:
         return  # `as_found` gets the flag
     evidence = f"{problem.field}: {problem.message}"
     draft.findings.append(Finding("", "a value that parameters cannot express", evidence, problem.hint))
-    if own := re.match(r"hosts\[(\d+)\]\.overrides\.(zookeeper\..*|\w+\.version)", problem.field):
-        draft.mark_read_only(draft.hosts[int(own[1])].name, f"{own[2]}: {problem.message}")
+    if host_override := re.match(r"hosts\[(\d+)\]\.overrides\.(zookeeper\..*|\w+\.version)", problem.field):
+        draft.mark_read_only(draft.hosts[int(host_override[1])].name, f"{host_override[2]}: {problem.message}")
     elif re.fullmatch(r"zookeeper\.\w+|\w+\.version", problem.field):
         for host in draft.hosts:
             if set(host.roles).intersection(OVERRIDABLE.get(problem.field, ())):
@@ -213,8 +215,8 @@ def _drop_invalid_value(data: Section, problem: Problem) -> bool:
         if name is None:
             return False
         rest, depth = rest.removeprefix(name).removeprefix("."), depth + 1
-        entry = depth == 2 and problem.field.startswith(ENTRIES)
-        if entry or not rest:
+        is_whole_entry = depth == 2 and problem.field.startswith(ENTRIES)
+        if is_whole_entry or not rest:
             if isinstance(parent, list) or name in ("hosts", "roles", "name", "address"):
                 return False
             del parent[names[name]]

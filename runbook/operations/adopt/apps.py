@@ -123,13 +123,13 @@ def _replace_secrets_with_references(
     Adds the secrets and findings to `result`, and the new variable names to `variables`. After False, only a finding
     was added. `known`: the secrets in the environment of all apps.
     """
-    of_parameters = dict(placeholders(definition))
+    placeholder_places = dict(placeholders(definition))
     texts = (*_find_secrets(definition), *_find_repeated_secrets(definition, known))
-    secret_by_place = {place: text for place, text in texts if place not in of_parameters}
-    if unfit := [_format_place(place) for place, text in secret_by_place.items() if not _can_be_referenced(text)]:
+    secret_by_place = {place: text for place, text in texts if place not in placeholder_places}
+    if unmaskable := [_format_place(place) for place, text in secret_by_place.items() if not _can_be_referenced(text)]:
         hint = f"give the app secrets of one line and at least {SHORTEST} characters, then add it to the parameters"
         result.findings.append(
-            _build_exposed_secret_warning(name, f"{', '.join(unfit)}; the app is not in the parameters", hint)
+            _build_exposed_secret_warning(name, f"{', '.join(unmaskable)}; the app is not in the parameters", hint)
         )
         return False
     for place in secret_by_place:
@@ -176,7 +176,8 @@ def definition_of(app: App) -> App:
 
 
 def _select_port_field(app: App, assigned: range) -> App:
-    """Return {"ports": …} or {"portDefinitions": …} of an app; {} for the default, one assigned TCP port.
+    """Return {"ports": …} or {"portDefinitions": …} of an app, with 0 for each port in `assigned`; {} for the default,
+    one assigned TCP port.
 
     An empty list is kept: it means no port (AppNormalization.scala). With port mappings the field only repeats them.
     """

@@ -85,7 +85,7 @@ def _remove_value(data: Any, place: Location) -> None:
 
 
 def first_readings(draft: Draft, site: Site) -> dict[str, AsFound]:
-    """Return a collector of `as_found` entries for each host. It rejects files that wait for a restart."""
+    """Return, by host, an `AsFound` that collects entries while steps compare, except for files awaiting a restart."""
     readings: dict[str, AsFound] = {}
     for host in draft.hosts:
         daemons = host.survey.daemons.values() if host.survey else ()
@@ -136,7 +136,9 @@ def _get_running_value(flags: Flags, name: str) -> str | None:
 
 
 def _strip_declared_ports(resources: str, ports: PortRanges) -> str:
-    """Return `resources` without ports if `ports` supplies the same ones; else with ports, by default Mesos' own."""
+    """Return a slave's `resources` flag for `as_found`: without its ports if the parameter `ports` has the same.
+    Otherwise it keeps its ports, or gets Mesos' default ports if it names none.
+    """
     others = [entry for entry in resources.split(";") if not entry.strip().startswith("ports")]
     for text in (";".join(others), resources):
         if text and same_value("resources", with_ports(text, ports), resources):

@@ -128,6 +128,7 @@ def _build_port_mapping(parameters: Parameters) -> dict[int, int]:
 
 
 def _build_allowed_settings(step: ServiceContainer, container: Inspected, host: HostFacts) -> Parameters:
+    """Return {"allowed_settings": names} for the container's settings that `step` would not make; {} if it has none."""
     names = step.foreign(container, host)
     return {"allowed_settings": names} if names else {}
 
@@ -158,16 +159,16 @@ def _describe_container(container: Inspected, usual: int) -> Parameters:
     """Return name, image and ports of a container. `usual`: the port in the container if it publishes several."""
     bindings = (container["HostConfig"].get("PortBindings") or {}).items()
     ports = {
-        int(inside.partition("/")[0]): int(bound[0]["HostPort"])
-        for inside, bound in bindings
+        int(container_port.partition("/")[0]): int(bound[0]["HostPort"])
+        for container_port, bound in bindings
         if bound and bound[0].get("HostPort")
     }
-    inside = usual if usual in ports or not ports else next(iter(ports))
+    container_port = usual if usual in ports or not ports else next(iter(ports))
     return {
         "container": container["Name"].removeprefix("/"),
         "image": familiar(container["Config"]["Image"]),
-        "port": inside if container["HostConfig"].get("NetworkMode") == "host" else ports.get(inside),
-        "container_port": inside,
+        "port": container_port if container["HostConfig"].get("NetworkMode") == "host" else ports.get(container_port),
+        "container_port": container_port,
     }
 
 

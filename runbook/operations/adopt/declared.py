@@ -28,15 +28,17 @@ _NOTE = "found, but their values are not written: secret, computed on the host, 
 
 
 def declare(draft: Draft, role: DaemonRole) -> None:
-    """Add a role's further settings to the draft: shared ones to its section, others to the hosts. Allow the rest."""
+    """Add a role's settings that have no parameter to `draft`: shared ones to its section, others to the hosts. List
+    those that cannot be declared as allowed, and add a warning for those that await a restart.
+    """
     hosts = [host for host in draft.hosts if role in host.roles]
     values = {host.name: _select_declarable_values(host, role) for host in hosts}
     *place, field = DECLARED_IN[role][0].split(".")
     section = _ensure_section(draft.data, place)
     allowed = list(section.get(f"allowed_{field}", ()))
-    left = {name for host in hosts for name in _list_undeclared_settings(draft, host, role, values[host.name])}
+    undeclared = {name for host in hosts for name in _list_undeclared_settings(draft, host, role, values[host.name])}
     waiting = {name for host in hosts for name in _list_pending_settings(host, role)}
-    allowed += sorted(left - waiting - set(allowed))
+    allowed += sorted(undeclared - waiting - set(allowed))
     draft.findings += [_build_pending_warning(host, role) for host in hosts if _list_pending_settings(host, role)]
     if allowed:
         usual = _get_default_allowed_settings() if role == "zookeeper" else ()
@@ -56,7 +58,7 @@ def _select_shared_settings(values: dict[str, Section]) -> Section:
 
 
 def _list_pending_settings(host: ClusterHost, role: DaemonRole) -> tuple[str, ...]:
-    """Return the names of the further settings that are in a daemon's files, but not yet in its process."""
+    """Return the names of the settings without a parameter that are in a daemon's files, but not yet in its process."""
     if role != "zookeeper":
         return host.daemon(role).waiting
     member = host.member
@@ -97,7 +99,10 @@ def _select_declarable_values(host: ClusterHost, role: DaemonRole) -> dict[str, 
 
 
 def _collect_settings(daemon: DaemonSurvey) -> dict[str, Any]:
-    """Return the settings of a daemon. A variable is a flag only if the daemon reports it: an image may set others."""
+    """Return a daemon's `declarable` settings, plus the known, non-secret flags of a process that no unit started.
+
+    A variable is a flag only if the daemon reports it: an image may set others.
+    """
     settings = {}
     for flag in daemon.unfiled:
         is_accepted = not flag.variable or daemon.reported.get(flag.name) == flag.value

@@ -232,6 +232,7 @@ class Discovery:
 
     @cached_property
     def _listed(self) -> dict[str, set[Role]]:
+        """The roles that the cluster lists for each surveyed host, by its login address."""
         listed: dict[str, set[Role]] = {host.login: set() for host in self.surveys}
         for address, roles in self.announced.items():
             if host := self.host(address):
@@ -259,7 +260,9 @@ class Discovery:
                 yield from (replace(master, address=address) for address in host.meanings(master.address))
 
     def candidates(self, host: HostSurvey) -> list[str]:
-        """Return a host's possible addresses for the parameters. The first needs the fewest changes on the host."""
+        """Return the names and the IP address of the interface that a host's daemons advertise or the cluster lists.
+        The first needs the fewest changes on the host.
+        """
         machine = host.machine
         bound = [ip for ip in host.advertised if ip in machine.addresses]
         listed = [ip for ip in machine.addresses if ip in self.announced]
@@ -269,7 +272,7 @@ class Discovery:
         return [name for name in dict.fromkeys(spellings) if machine.interface(name) == ip and is_address(name)]
 
     def address(self, host: HostSurvey) -> str:
-        """Return the address of a host for the parameters: the best candidate at which SSH reached this machine."""
+        """Return a host's address for the parameters: the best candidate that SSH reached, else its login or an IP."""
         candidates = self.candidates(host)
         if reached := [name for name in candidates if name == host.login or self.logins.get(name) is host]:
             return reached[0]
@@ -293,8 +296,8 @@ def discover(addresses: Sequence[str], access: Access) -> Discovery:
             _ask_services(discovery, access)
             waiting = discovery.unsurveyed()
     _probe_candidate_addresses(discovery, access)
-    silent = discovery.unreachable.items()
-    discovery.unreachable = {address: reason for address, reason in silent if not discovery.host(address)}
+    failures = discovery.unreachable.items()
+    discovery.unreachable = {address: reason for address, reason in failures if not discovery.host(address)}
     _ask_daemons(discovery, access)
     return discovery
 
@@ -330,7 +333,7 @@ def _survey_addresses(access: Access, addresses: Sequence[str]) -> dict[str, Hos
 
 
 def _probe_candidate_addresses(discovery: Discovery, access: Access) -> None:
-    """Log in at each address that is preferred to a host's login. Store in `discovery.logins` if it is that machine."""
+    """Log in at each address preferred to a host's login. Set its `discovery.logins` to that host, or else to None."""
     untried: dict[str, HostSurvey] = {}
     for host in discovery.surveys:
         for address in takewhile(host.login.__ne__, discovery.candidates(host)):
@@ -351,7 +354,7 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
     The running members decide who is one. The URL, which may name a proxy or a former member, counts without them.
     """
     surveys = tuple(surveys)
-    used = dict.fromkeys(
+    in_urls = dict.fromkeys(
         address
         for host in with_url(surveys)
         if host.ensemble
@@ -359,15 +362,15 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
         for address in host.meanings(without_port(member))
     )
     running = [host for host in surveys if host.member.running]
-    listed = dict.fromkeys(
+    in_zoo_cfg = dict.fromkeys(
         address
         for host in running or surveys
         for server in host.servers.values()
         for address in host.meanings(server.addresses[0][0])
     )
-    if running and len(listed) > 1:
-        used = {address: None for address in used if address in listed}
-    yield from used | listed or (host.login for host in running)
+    if running and len(in_zoo_cfg) > 1:
+        in_urls = {address: None for address in in_urls if address in in_zoo_cfg}
+    yield from in_urls | in_zoo_cfg or (host.login for host in running)
 
 
 def _ask_services(discovery: Discovery, access: Access) -> None:

@@ -87,8 +87,8 @@ class ClusterHost:
             return None if is_hidden else support_for(platform, container=self.survey.down.get(role, ""))
         if role == "zookeeper":  # zkServer.sh needs no unit and no package
             support = support_for(platform, container=process.container)
-            is_named = process.unit or self.member.pid_dir or self.member.problem
-            obstacle = "" if is_named else "no unit started it, and no pid file names it"
+            is_identifiable = process.unit or self.member.pid_dir or self.member.problem
+            obstacle = "" if is_identifiable else "no unit started it, and no pid file names it"
         else:
             is_packaged, has_unit = self.package_version(role) is not None, bool(process.unit)
             support = support_for(platform, container=process.container, has_unit=has_unit, is_packaged=is_packaged)
@@ -139,8 +139,7 @@ class Draft:
         return {host: daemon for host, daemon in daemons.items() if daemon.is_known}
 
     def version(self, name: str, *roles: Role) -> str | None:
-        """Return the value for the version parameter `name` of these roles. Add overrides and warnings for other
-        versions.
+        """Return the value for the version parameter `name`. Add overrides and warnings for hosts that differ.
 
         A rollout installs that version, so the hosts on which it can do so decide. Elsewhere only the numbers matter. A
         host whose Marathon is packaged differently becomes read-only.
@@ -167,7 +166,7 @@ class Draft:
         return version
 
     def directory(self, name: str, paths: Mapping[str, tuple[str, DaemonProcess | None]]) -> str | None:
-        """Return the most common host path for the parameter `name`. Other paths are handled as in `common`.
+        """Return the most common host path for the parameter `name`. Other hosts override it, or become read-only.
 
         `paths`: each daemon's own path, and its process. Adds a warning for a path that exists only in a container.
         """
@@ -236,15 +235,17 @@ def cluster_hosts(discovery: Discovery) -> list[ClusterHost]:
 
     A host that did not answer has the roles that others report for it.
     """
-    placed: dict[str, HostSurvey | None] = {}
+    survey_by_address: dict[str, HostSurvey | None] = {}
     for address in (*members(discovery.surveys), *discovery.announced):
         survey = discovery.host(address)
         if survey or is_address(address):
-            placed[discovery.address(survey) if survey else address] = survey
-    placed |= {discovery.address(survey): survey for survey in discovery.surveys}
-    names = unique_names(survey.hostname.partition(".")[0] if survey else address for address, survey in placed.items())
+            survey_by_address[discovery.address(survey) if survey else address] = survey
+    survey_by_address |= {discovery.address(survey): survey for survey in discovery.surveys}
+    names = unique_names(
+        survey.hostname.partition(".")[0] if survey else address for address, survey in survey_by_address.items()
+    )
     hosts = []
-    for name, (address, survey) in zip(names, placed.items(), strict=True):
+    for name, (address, survey) in zip(names, survey_by_address.items(), strict=True):
         key = survey.login if survey else address
         reports = {role: discovery.reports[key, role] for role in ROLES if (key, role) in discovery.reports}
         if roles := tuple(_detect_roles(discovery, address, survey)):
@@ -255,14 +256,14 @@ def cluster_hosts(discovery: Discovery) -> list[ClusterHost]:
 def _omit_refused_roles(hosts: list[ClusterHost]) -> list[ClusterHost]:
     """In `hosts`, move the roles that a parameter file would refuse to `omitted`. Return the same list."""
     for role, facts in ROLES.items():  # each comes after the role that it needs
-        having = [position for position, host in enumerate(hosts) if role in host.roles]
+        positions = [position for position, host in enumerate(hosts) if role in host.roles]
         if facts.needs and not any(facts.needs in host.roles for host in hosts):
             cause = f"it requires a host with the role {facts.needs}, and none was found"
         elif role == "registry":
-            having, cause = having[1:], "the parameters describe one registry"
+            positions, cause = positions[1:], "the parameters describe one registry"
         else:
             continue
-        for position in having:
+        for position in positions:
             host = hosts[position]
             rest = tuple(other for other in host.roles if other != role)
             hosts[position] = replace(host, roles=rest, omitted={**host.omitted, role: cause})

@@ -20,8 +20,8 @@ from runbook.services.zookeeper.config import ServerLine
 
 def zookeeper(draft: Draft) -> Section:
     """Return the section `zookeeper`. Add findings, and each host's `myid`, `observer` and overrides, to `draft`."""
-    asked = draft.having("zookeeper")
-    servers = {myid: server for survey in asked.values() for myid, server in survey.servers.items()}
+    surveys = draft.having("zookeeper")
+    servers = {myid: server for survey in surveys.values() for myid, server in survey.servers.items()}
     voters = _assign_ids_and_count_voters(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = most_common(ports) or (None, None)
@@ -30,8 +30,8 @@ def zookeeper(draft: Draft) -> Section:
     setting = partial(_adopt_common_setting, draft)
     return {
         **_adopt_directories(draft),
-        "user": _find_common_user(asked.values()),
-        "start_at_boot": bool(asked) and all(survey.member.start_at_boot for survey in asked.values()),
+        "user": _find_common_user(surveys.values()),
+        "start_at_boot": bool(surveys) and all(survey.member.start_at_boot for survey in surveys.values()),
         "client_port": setting("client_port", "clientPort", client_port),
         "quorum_port": quorum_port,
         "election_port": election_port,
@@ -47,7 +47,7 @@ def _get_member_surveys(draft: Draft) -> dict[str, MemberSurvey]:
 
 
 def _adopt_common_setting(draft: Draft, name: str, key: str, default: int) -> int | None:
-    """Return the most common value of zoo.cfg's `key` for the parameter `name`; `draft.common` handles other values.
+    """Return the most common value of zoo.cfg's `key`. In `draft`, other hosts override `name`, or become read-only.
 
     A running value takes precedence over the file, and adds a warning to `draft`.
     """
@@ -70,7 +70,9 @@ def _adopt_common_setting(draft: Draft, name: str, key: str, default: int) -> in
 
 
 def _adopt_directories(draft: Draft) -> Section:
-    """Return ZooKeeper's directory parameters. In `draft`, mark a host read-only if its home is unknown."""
+    """Return ZooKeeper's directory parameters. Add findings and overrides to `draft`; a host whose home is unknown
+    becomes read-only.
+    """
     members = _get_member_surveys(draft)
     paths = {host: _find_member_directories(member) for host, member in members.items()}
     in_container = {host for host, member in members.items() if member.process and member.process.container}

@@ -12,10 +12,10 @@ def improvements(draft: Draft) -> dict[str, bool]:
     hosts = [host for host in draft.hosts if not draft.entry(host.name).get("read_only")]
     rules = [host.survey.rules for host in hosts if host.survey and syslog.ROLES.intersection(host.roles)]
     rotating = [any(text.startswith(syslog.HEADER) for text in files.values()) for files in rules]
-    announcing = [host.daemon("marathon").variable("LIBPROCESS_IP") for host in hosts if "marathon" in host.roles]
+    libprocess_ips = [host.daemon("marathon").variable("LIBPROCESS_IP") for host in hosts if "marathon" in host.roles]
     return {
         **dict.fromkeys(ImprovementParameters.model_fields, False),
         **draft.data.get("improvements", {}),
         "log_rotation": bool(rotating) and all(rotating),
-        "libprocess_ip": bool(announcing) and all(announcing),
+        "libprocess_ip": bool(libprocess_ips) and all(libprocess_ips),
     }

@@ -171,6 +171,7 @@ def _describe_starter(host: ClusterHost, role: Role, problem: str) -> str:
 
 
 def _build_container_row(host: ClusterHost, role: Role) -> FoundService:
+    """Return the row of a host's registry or web UI, with its image and container."""
     assert host.survey is not None
     containers = host.survey.containers
     section = (containers.registry if role == "registry" else containers.web_ui) or {}
@@ -247,6 +248,7 @@ def _list_app_and_mysql_rows(draft: Draft, site: Site, workload: MarathonWorkloa
 
 
 def _build_frameworks_row(discovery: Discovery) -> FoundService:
+    """Return the row that names the frameworks besides Marathon; it is `unknown` if no leading master answered."""
     if discovery.frameworks is None:
         return FoundService("", "frameworks", UNKNOWN, unasked="no leading master answered")
     if discovery.frameworks:

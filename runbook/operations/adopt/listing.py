@@ -72,8 +72,8 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
     if has_members:
         with lists.asking("the masters"), session_of(site) as zookeeper:
             election = read_election(zookeeper, path) if path else _find_only_election(zookeeper)
-            named = [ListedDaemon.at(master.address, without_port(master.name)) for master in election.masters]
-            lists.daemons["mesos_master"] = named
+            listed_masters = [ListedDaemon.at(master.address, without_port(master.name)) for master in election.masters]
+            lists.daemons["mesos_master"] = listed_masters
             is_local = is_relative(site.hosts[0].address)
             elected = (master.address for master in election.masters)
             masters = [
@@ -91,14 +91,14 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
         with lists.asking("the instances of Marathon"):
             instances = [instance.address for instance in members_of(site)]
             lists.daemons["marathon"] = []
-    own = _find_marathon_framework(frameworks, instances)
-    if own is not None and not instances:
+    marathon_framework = _find_marathon_framework(frameworks, instances)
+    if marathon_framework is not None and not instances:
         with lists.asking("the instances of Marathon at its webui_url"):
-            instances = _find_marathon_instances(site, own)
+            instances = _find_marathon_instances(site, marathon_framework)
     if instances:
         lists.daemons["marathon"] = list(map(ListedDaemon.at, instances))
     if lists.frameworks is not None:
-        lists.frameworks = [framework.name for framework in frameworks if framework is not own]
+        lists.frameworks = [framework.name for framework in frameworks if framework is not marathon_framework]
     return lists
 
 
@@ -117,6 +117,7 @@ def _find_only_election(zookeeper: KazooClient) -> Election:
 
 
 def _list_child_paths(zookeeper: KazooClient, path: str) -> list[str]:
+    """Return the full paths of a znode's children; [] if it is missing or may not be read."""
     try:
         return [f"{path}/{name}" for name in zookeeper.get_children(path or "/")]
     except (NoAuthError, NoNodeError):  # those of other applications
@@ -124,6 +125,7 @@ def _list_child_paths(zookeeper: KazooClient, path: str) -> list[str]:
 
 
 def _fetch_cluster_state(site: Site, addresses: Sequence[str]) -> ClusterState:
+    """Ask the masters at these `host:port` for the leader's slaves and frameworks. Raises ServiceError."""
     if not addresses:
         raise ServiceError("found no Mesos master to query from this machine", "pass a master's host to `adopt`")
     protection = Protection.of_mesos(site)

@@ -155,8 +155,8 @@ def _guess_homes_from_class_path(process: ProcessDetails) -> Iterator[str]:
 
 def _find_pid_dir(host: HostFacts, process: ProcessDetails, data_dir: str) -> str:
     """Return the directory whose pid file holds the pid of `process`; empty if there is none."""
-    named = posixpath.dirname((process.variables or {}).get("ZOOPIDFILE", ""))
-    directories = (named, "/run/zookeeper", "/var/run/zookeeper", data_dir)
+    from_variable = posixpath.dirname((process.variables or {}).get("ZOOPIDFILE", ""))
+    directories = (from_variable, "/run/zookeeper", "/var/run/zookeeper", data_dir)
     files = [FileText(f"{directory}/{_PID_FILE}") for directory in directories if directory.startswith("/")]
     own = (file for file in host.existing(files) if file.kind == "file" and file.text.strip() == str(process.pid))
     return next((posixpath.dirname(file.path) for file in own), "")

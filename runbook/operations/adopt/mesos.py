@@ -25,8 +25,8 @@ _EXPRESSIBLE = {("cpus", "*"), ("mem", "*"), ("ports", "*")}
 def mesos(draft: Draft) -> Section:
     """Return the section `mesos`. Add findings, and the values in which single hosts differ, to `draft`."""
     masters, slaves = draft.daemons("mesos_master"), draft.daemons("mesos_slave")
-    users = [("zk", masters), ("master", slaves), ("master", draft.daemons("marathon"))]
-    urls = [(host, daemon.flag(name) or "") for name, daemons in users for host, daemon in daemons.items()]
+    url_flags = [("zk", masters), ("master", slaves), ("master", draft.daemons("marathon"))]
+    urls = [(host, daemon.flag(name) or "") for name, daemons in url_flags for host, daemon in daemons.items()]
     urls = urls or [(host, survey.url) for host, survey in draft.having().items()]
     paths: dict[str, str] = {}
     for host, text in urls:
@@ -87,12 +87,13 @@ def _get_port_by_host(daemons: Mapping[str, DaemonSurvey], default: int) -> dict
 def _adopt_directory(
     draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], default: str | None = None
 ) -> str | None:
+    """Return the most common host path in the flag of the parameter `name`. Add differing hosts to `draft`."""
     paths = _get_flag_by_host(daemons, name.rpartition(".")[2], default)
     return draft.directory(name, {host: (path, daemons[host].process) for host, path in paths.items() if path})
 
 
 def _adopt_resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
-    """Return the resources and attributes common to the slaves, and add the others to each host's entry."""
+    """Return the slaves' common resources and attributes. Add each host's others, and invalid flags, to `draft`."""
     offers: dict[str, Mapping[tuple[str, str], Value]] = {}
     attributes: dict[str, dict[str, str]] = {}
     for host, daemon in slaves.items():
@@ -120,11 +121,11 @@ def _adopt_resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Sectio
 def _split_offers(
     draft: Draft, offers: Mapping[str, Mapping[tuple[str, str], Value]]
 ) -> tuple[Section, dict[str, Section]]:
-    """Return the shared resources, and each host's differing cpus and mem. Add other ports to `draft` as overrides."""
+    """Return the shared resources, and each host's differing cpus and mem. Add differing ports to `draft`."""
     # The flag of a slave with roles or further resources stays as found, so its values are no model for the others.
-    plain = [host for host, offer in offers.items() if offer.keys() <= _EXPRESSIBLE] or list(offers)
+    expressible_hosts = [host for host, offer in offers.items() if offer.keys() <= _EXPRESSIBLE] or list(offers)
     ports = {host: str(_sum_resource(offer, "ports") or DEFAULT_PORTS) for host, offer in offers.items()}
-    shared: Section = {"ports": most_common([ports[host] for host in plain])}
+    shared: Section = {"ports": most_common([ports[host] for host in expressible_hosts])}
     for host, ranges in ports.items():
         if ranges != shared["ports"]:
             draft.override(host, "mesos.slave.ports", ranges)
@@ -132,7 +133,7 @@ def _split_offers(
     for name in ("cpus", "mem"):
         values = {host: _sum_resource(offer, name) for host, offer in offers.items()}
         # `null` for a host means the shared value, so there is none if any slave leaves the amount to Mesos.
-        usual = None if None in values.values() else most_common([values[host] for host in plain])
+        usual = None if None in values.values() else most_common([values[host] for host in expressible_hosts])
         shared[name] = _drop_zero_fraction(usual)
         for host, value in values.items():
             if value != usual:

@@ -94,7 +94,9 @@ class AdoptedMySql:
             if section["host"] and rule[2:] == hosts_of(app) == [tied_to({"constraints": [rule]})]:
                 rule[2] = f"{PREFIX}host"
         secrets = _extract_passwords(definition, section)
-        shown = {name: section[parameter] for name, parameter in PASSWORDS.items() if section.get(parameter) in secrets}
+        exposed_passwords = {
+            name: section[parameter] for name, parameter in PASSWORDS.items() if section.get(parameter) in secrets
+        }
         improvements = {
             "mysql_password_files": _remove_password_files(definition, section["app"]),
             "mysql_health_check": _remove_health_check(definition, section["container_port"]),
@@ -104,14 +106,16 @@ class AdoptedMySql:
             definition["cmd"] = TEMPLATE["cmd"]
         if not _is_template(definition):
             section["definition"] = definition
-            for variable, login in shown.items():
+            for variable, login in exposed_passwords.items():
                 definition["env"][variable] = {"secret": INITIAL[variable]}
                 secrets[INITIAL[variable]] = secrets[login]
         return cls(section, improvements, secrets)
 
 
 def _is_accepted(name: str, value: Any) -> bool:
-    """Return whether a parameter may have a value. Any other value stays in the definition."""
+    """Return whether the parameter `mysql.NAME` may have a value: valid, no reserved name, enough memory, one
+    instance.
+    """
     try:
         mysql = MySqlParameters.model_validate({name: value})
     except ValidationError:
@@ -121,6 +125,7 @@ def _is_accepted(name: str, value: Any) -> bool:
 
 
 def _find_port_setting(app: App) -> str:
+    """Return the text of MySQL's last port option, else of MYSQL_TCP_PORT, else "". It may be a variable: `$PORT0`."""
     command = " ".join([app.get("cmd") or "", *(app.get("args") or ())])
     if options := re.findall(r"(?:--port[= ]|\s-P ?)[\"']?([${\w]+)", command):
         return str(options[-1])
@@ -128,7 +133,7 @@ def _find_port_setting(app: App) -> str:
 
 
 def _find_server_port(app: App) -> int:
-    """Return the port of the server in its container, as far as the app shows it."""
+    """Return the server's port in its container: as set, or its task's first port for `$PORT…`, or else the default."""
     setting = _find_port_setting(app)
     if setting.isdecimal():
         return int(setting)
@@ -207,12 +212,12 @@ def _is_template(definition: App) -> bool:
     if sorted(name for _, name in placeholders(definition)) != sorted(name for _, name in placeholders(TEMPLATE)):
         return False
     passwords: dict[Location, str] = {("env", variable): "" for variable in PASSWORDS}
-    ours, found = (
+    ours, adopted = (
         filled(with_values(app, passwords), _DEFAULTS, "image", "host") | {"id": MYSQL}
         for app in (TEMPLATE, definition)
     )
     set_by_marathon = {"networks", "healthChecks", "unreachableStrategy", "role", "maxLaunchDelaySeconds"}
-    return found.keys() <= ours.keys() | set_by_marathon and not differences(ours, found)
+    return adopted.keys() <= ours.keys() | set_by_marathon and not differences(ours, adopted)
 
 
 def risks(app: App, slaves: Mapping[str, str]) -> Iterator[Finding]:

@@ -105,10 +105,12 @@ class NightlyOptions:
             if os.path.lexists(path):
                 stored = SecretReference(f"file:{path}").resolve().reveal()
             try:
-                shown = draft.secrets.get(reference) or _read_mysql_password_file(site, place)
-                if shown and stored and place in _MYSQL_LOGINS:
-                    shown = stored  # `ALTER USER` leaves the cluster's copy behind, and this one may be corrected
-                value = shown or _read_local_secret(reference) or stored
+                from_cluster = draft.secrets.get(reference) or _read_mysql_password_file(site, place)
+                if from_cluster and stored and place in _MYSQL_LOGINS:
+                    from_cluster = (
+                        stored  # `ALTER USER` leaves the cluster's copy behind, and this one may be corrected
+                    )
+                value = from_cluster or _read_local_secret(reference) or stored
                 if not value and self.ask:
                     value = self.ask(name)
                 if not value:

@@ -39,7 +39,7 @@ from runbook.site.values import why_unversioned
 
 
 def parameters(discovery: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
-    """Return the parameters of the cluster `name`. `running`: the apps as Marathon returned them."""
+    """Return the draft of the cluster `name`: its parameters, comments and findings. `running`: Marathon's apps."""
     found = cluster_hosts(discovery)
     draft = Draft([host for host in found if host.roles], found=found)
     draft.findings += mismatches(discovery, found)
@@ -221,7 +221,7 @@ def _adopt_images_section(draft: Draft, images: Mapping[str, str]) -> Section:
 
 
 def _adjust_port_ranges(draft: Draft) -> None:
-    """In `draft`, take the services' ports out of the slaves' ranges, and extend `open_ports` to all ports in use."""
+    """In `draft`, take the services' ports out of the slaves' ranges, with a warning, and extend `open_ports`."""
     defaults = SiteParameters.model_construct()
     public = PortRanges.of(())
     clashes: dict[tuple[str, str], list[str]] = {}
@@ -250,7 +250,7 @@ def _adjust_port_ranges(draft: Draft) -> None:
 
 
 def _promote_common_ports(draft: Draft) -> None:
-    """If each slave overrides `mesos.slave.ports`, make the most common value that of the site."""
+    """If each slave in `draft` overrides `mesos.slave.ports`, move the most common value to the site's section."""
     name = "mesos.slave.ports"
     slaves = [entry for entry in draft.data["hosts"] if "mesos_slave" in entry["roles"]]
     if slaves and all(name in entry.get("overrides", ()) for entry in slaves):

@@ -65,6 +65,7 @@ def _compare_address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]
 
 
 def _compare_quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iterator[Finding]:
+    """Yield a finding if the host runs a master whose --quorum is not the majority of `masters`."""
     quorum, majority = survey.daemon(MASTER).flag("quorum"), masters // 2 + 1
     if survey.runs("mesos_master") and quorum not in (None, str(majority)):
         evidence = f"its quorum is {quorum}, and the majority of the masters found is {majority} of {masters}"
@@ -73,6 +74,7 @@ def _compare_quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iter
 
 
 def _compare_zookeeper_urls(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
+    """Yield a warning for each host in the daemons' ZooKeeper URLs that is not a member of the ensemble."""
     for name in survey.clients_of:
         if not any(map(discovery.is_member, survey.meanings(name))):
             evidence = f"its URL of ZooKeeper has {name}, which is not among {_LISTS['zookeeper']}"

@@ -72,6 +72,7 @@ def _ask_daemon(site: Site, role: Role, address: str, port: int) -> DaemonAnswer
 
 
 def _ask_zookeeper_member(address: str, port: int) -> DaemonAnswer:
+    """Return a member's version from `srvr`, and its settings from `conf` if that is allowed. Raises ServiceError."""
     version = parse_srvr(four_letter_word(address, port, "srvr")).version
     lines = []
     with suppress(ServiceError):  # from 3.5 on, only `srvr` is allowed by default

@@ -260,7 +260,7 @@ class HostSurvey:
         return replace(survey, machine=resolved, down=down)
 
     def _find_down_containers(self, site: Site, host: HostFacts) -> dict[Role, str]:
-        """Return, by role, the name of each container whose daemon does not run."""
+        """Ask Docker for containers of the daemons that do not run on this host. Return their names by role."""
         roles = [role for role in PROGRAMS if not (self.runs(role) or (role == "zookeeper" and self.member.homes))]
         return {role: container.name for role, container in daemon_containers(site, host, roles).items()}
 
@@ -398,6 +398,7 @@ def _read_rsyslog_rules(host: HostFacts) -> dict[str, str]:
 
 
 def _read_listening_ports(host: HostFacts) -> frozenset[int] | None:
+    """Return the TCP ports on which the host listens; None if they cannot be read."""
     sockets = host[ListeningSockets()]
     if not isinstance(sockets, Found):
         return None

@@ -99,19 +99,19 @@ def counted(
     `read` starts a script that prints the output of `list_script`, and then the archive. Only if a listed file does not
     arrive is it started again, for its list alone: a file that was deleted, renamed or replaced meanwhile is no lack.
     """
-    awaited: dict[int, int] = {}  # hashes, because a directory may have millions of files
+    unseen: dict[int, int] = {}  # hashes, because a directory may have millions of files
 
     def note_arrival(member: tarfile.TarInfo) -> None:
-        awaited.pop(hash(posixpath.normpath(member.name)), None)
+        unseen.pop(hash(posixpath.normpath(member.name)), None)
         observe(member)
 
     with closing(read()) as stream:
         listing = _FileList(stream, name)
-        awaited.update((hash(path), hash(stamp)) for path, stamp in listing)
+        unseen.update((hash(path), hash(stamp)) for path, stamp in listing)
         yield from checked(chain([listing.rest], stream), name, note_arrival)
-    if awaited:
+    if unseen:
         with closing(read()) as stream:
-            unchanged = [path for path, stamp in _FileList(stream, name) if awaited.get(hash(path)) == hash(stamp)]
+            unchanged = [path for path, stamp in _FileList(stream, name) if unseen.get(hash(path)) == hash(stamp)]
         require_arrival(name, unchanged)
 
 

@@ -54,6 +54,7 @@ def _parse_part_names(value: object) -> tuple[str, ...]:
 
 
 def _fill_default_identity(given: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
+    """Return the `given` key files; without any, the site's `backups.identity`, if that is set."""
     identity = backup_defaults(info).identity
     if given or identity is None:
         return given

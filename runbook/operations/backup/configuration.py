@@ -217,14 +217,17 @@ class ConfigurationPart(RestorablePart):
         return [_name_archive_entry(host) for host in self._select_saved_hosts(backup)]
 
     def plan(self, backup: Backup) -> ConfigurationPlan:
+        """Compare the selected hosts' files with the backup. Return rows, steps, notes and the gate; change nothing."""
         hosts = self._select_saved_hosts(backup)
         plans = run_concurrently(lambda host: self._plan_host(backup, host), hosts)
         differences = tuple(difference for plan in plans for difference in plan.differences)
-        noted: dict[str, list[str]] = {}  # after a move, all hosts have the same dozen
+        hosts_by_note: dict[str, list[str]] = {}  # after a move, all hosts have the same dozen
         for host, plan in zip(hosts, plans, strict=True):
             for note in plan.notes:
-                noted.setdefault(note, []).append(host.name)
-        notes: list[str] = [Note(f"{', '.join(names)}: {note}", Note.of(note).level) for note, names in noted.items()]
+                hosts_by_note.setdefault(note, []).append(host.name)
+        notes: list[str] = [
+            Note(f"{', '.join(names)}: {note}", Note.of(note).level) for note, names in hosts_by_note.items()
+        ]
         notes += [
             Note.warning(f"{_describe_unsaved_host(backup, host)}; it is left as it is")
             for host in self._select_hosts()
@@ -237,6 +240,7 @@ class ConfigurationPart(RestorablePart):
         return ConfigurationPlan(differences, (request,) if rows else (), tuple(notes), steps)
 
     def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
+        """Write the planned files and directories to the hosts. Return the cause for each host that failed."""
         assert isinstance(plan, ConfigurationPlan)
         try:
             self.hosts.managed().only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
@@ -269,9 +273,9 @@ class ConfigurationPart(RestorablePart):
             present = current.get(path)
             if wanted == present or str(path) in _START_BLOCKS:
                 continue
-            place, origin = find_real_path(path, places), find_real_path(path, saved_places)
-            is_private = is_below(origin, facts.get("private", ()))
-            is_elsewhere = place != origin or is_below(place, now.links.missing_directories)
+            place, saved_place = find_real_path(path, places), find_real_path(path, saved_places)
+            is_private = is_below(saved_place, facts.get("private", ()))
+            is_elsewhere = place != saved_place or is_below(place, now.links.missing_directories)
             if not is_below(path, known):
                 objection: str | None = "not a path of this site's configuration"
             elif wanted.kind not in ("file", "directory"):
@@ -287,7 +291,7 @@ class ConfigurationPart(RestorablePart):
             elif obstacle := _find_obstacle(path, wanted, current):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif is_private and is_elsewhere and present is None:  # its own mode may not protect it
-                obstacle = f"it was a link to {origin}, in a private directory; create both, and restore again"
+                obstacle = f"it was a link to {saved_place}, in a private directory; create both, and restore again"
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif wanted == present:  # zoo.cfg differed only in what it keeps
                 continue
@@ -295,7 +299,7 @@ class ConfigurationPart(RestorablePart):
                 text = f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
                 notes.append(Note.warning(text))
             else:
-                is_secret = is_private or any(_is_secret(name, wanted, present) for name in (path, origin))
+                is_secret = is_private or any(_is_secret(name, wanted, present) for name in (path, saved_place))
                 if (parent := str(place.parent)) in now.links.missing_directories:
                     owner, group = wanted.attributes["owner"], wanted.attributes["group"]
                     steps.setdefault(parent, Directory(parent, owner=owner, group=group))
@@ -451,6 +455,7 @@ def _build_difference(
 
 
 def _build_unreadable_row(host: HostParameters, error: RunbookError) -> Difference:
+    """Return the plan's row for a host whose configuration cannot be read, with the error as its obstacle."""
     is_dead = isinstance(error, HostUnreachable)
     action = "bring the host back or replace it" if is_dead else "fix this error on the host, or move the file away"
     reason = f"{error.message}; {action}, then restore with --hosts {host.name}"

@@ -122,20 +122,20 @@ def follow_links(
 
     The second value has the real path behind each such link.
     """
-    seen = {path: file for path, file in files.items() if not is_below(path, targets.values())}
+    resolved = {path: file for path, file in files.items() if not is_below(path, targets.values())}
     places: dict[PurePosixPath, str] = {}
     links = {PurePosixPath(link): target for link, target in targets.items() if is_below(PurePosixPath(link), roots)}
     for _ in range(DEEPEST):
         places |= links
         inner_links = {}
         for link, target in links.items():
-            seen.pop(link, None)
+            resolved.pop(link, None)
             for path in (path for path in files if path.is_relative_to(target)):
-                seen[link / path.relative_to(target)] = files[path]
+                resolved[link / path.relative_to(target)] = files[path]
                 if str(path) in targets:
                     inner_links[link / path.relative_to(target)] = targets[str(path)]
         links = inner_links
-    return seen, places
+    return resolved, places
 
 
 def find_real_path(path: PurePosixPath, places: Mapping[PurePosixPath, str]) -> PurePosixPath:
@@ -152,8 +152,8 @@ def find_named_files(host: HostFacts, texts: Iterable[bytes], saved: Collection[
     Programs, logs and directories are left out. Raises FactUnknown, and the errors of a connection.
     """
     lines = (line for text in texts for line in text.splitlines() if not line.lstrip().startswith(b"#"))
-    named = {PurePosixPath(match.decode()) for line in lines for match in _PATH.findall(line)}
-    candidates = [str(path) for path in sorted(named - set(saved)) if _may_be_settings(path)]
+    mentioned = {PurePosixPath(match.decode()) for line in lines for match in _PATH.findall(line)}
+    candidates = [str(path) for path in sorted(mentioned - set(saved)) if _may_be_settings(path)]
     for file in host.existing(map(PathStatus, candidates)):
         is_plain = file.kind == "file" and not file.mode & 0o111
         if is_plain and from_packages(host, OwningPackage(file.path)) is None:

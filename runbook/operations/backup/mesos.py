@@ -69,6 +69,7 @@ class MesosSettings(RestorablePart):
         return {"text": _describe_settings(settings), "holds": sorted(holds)}
 
     def plan(self, backup: Backup) -> RestorePlan:
+        """Plan to set the saved maintenance windows and quotas that the leading master lacks, behind a gate."""
         saved, current = backup.json(ENTRY), self._fetch_settings()
         moved = MovedAddresses.of(backup, self.site)
         desired, scheduled = (
@@ -96,6 +97,7 @@ class MesosSettings(RestorablePart):
         )
 
     def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
+        """Send the planned schedule and quotas to the leading master. Return its refusal for each item that failed."""
         assert isinstance(plan, _MesosPlan)
         failures: dict[str, str] = {}
         with masters_of(self.site) as masters:
@@ -185,7 +187,7 @@ def _is_set(saved: Json, current: Json | None) -> bool:
 
 
 def _set_quota(leader: MesosMaster, role: str, quota: Json, *, exists: bool) -> None:
-    """Set a quota with `force`: a cluster that is being rebuilt may not have all its slaves yet."""
+    """Set a role's quota; before Mesos 1.9, delete an existing one first. `force`: slaves may still be missing."""
     if "limits" in quota:
         update = {"force": True, "quota_configs": [{"role": role, **quota}]}
         leader.endpoint.request("POST", "/api/v1", body={"type": "UPDATE_QUOTA", "update_quota": update})

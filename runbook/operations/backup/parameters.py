@@ -21,6 +21,7 @@ class ParameterFiles(Part):
         return f"{self.site.file.name} and {plural(len(self.site.app_paths), 'app file')}"
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Add the parameter file and its app files to `writer`. Only an unreadable parameter file is an error."""
         paths = [Path(os.path.abspath(path)) for path in (self.site.file, *self.site.app_paths)]
         top = os.path.commonpath([path.parent for path in paths])
         holds, lacks = [], {}

@@ -133,8 +133,7 @@ class RestoreRun:
     # before any change
 
     def _prepare_plans(self, parts: Sequence[RestorablePart], why: str = "") -> Plans:
-        """Plan the parts, wait for their preconditions, ask at the gates, and save what they overwrite. Return the
-        plans.
+        """Return the parts' plans, after waiting for preconditions, asking at gates, and saving what they overwrite.
 
         After each wait, answer or copy, the parts are planned again. `why` is appended to the first announcement.
         """
@@ -155,7 +154,9 @@ class RestoreRun:
             return plans
 
     def _plan_part(self, part: RestorablePart, why: str = "") -> RestorePlan:
-        """Return a part's plan, and add its items to `_coming`. On an error, add `--without` to the hint."""
+        """Return a part's plan, and add its items to `_coming`, the items that later parts may count on. On an error,
+        add `--without` to the hint.
+        """
         announce(f"compare {part.name}{why}")
         part.coming = self._coming
         try:
@@ -168,13 +169,15 @@ class RestoreRun:
         return plan
 
     def _add_coming_items(self, differences: Sequence[Difference]) -> None:
-        """Let later parts count on the items that can be restored."""
+        """Add the items without an obstacle to `_coming`, so that later parts may count on their restore."""
         self._coming |= {item.subject for item in differences if not item.obstacle}
 
     def _list_preconditions(
         self, part: RestorablePart, plan: RestorePlan, ahead: Sequence[RestorablePart]
     ) -> list[Precondition]:
-        """Return the preconditions of a plan. `ahead`: the parts that this run has yet to restore."""
+        """Return a plan's preconditions; none if nothing can be restored. Those of `apps` include that no stateful part
+        is half restored, except the parts `ahead`, which this run has yet to restore.
+        """
         if not plan.feasible:
             return []
         conditions = list(part.preconditions(self.backup, plan))
@@ -213,7 +216,9 @@ class RestoreRun:
         return CheckOutcome(True, f"the store lists no interrupted restore; the part could not be examined: {cause}")
 
     def _ask_at_gates(self, plans: Plans) -> bool:
-        """Ask at the gates that this run has not passed, or in a plan record them. Return whether there were any."""
+        """Ask at the gates not yet in `_approved` (a plan records them), and add them. Return whether there
+        were any.
+        """
         unapproved = [
             request for request in self._build_gate_requests(plans) if not request.consequences <= self._approved
         ]
@@ -229,7 +234,7 @@ class RestoreRun:
         return bool(unapproved)
 
     def _build_gate_requests(self, plans: Plans) -> list[GateRequest]:
-        """Return the plans' gate requests. Each names the backup, so that an approval is valid for no other."""
+        """Return the plans' gate requests, each naming the backup, after any for changes beyond a reviewed plan."""
         requests = (item for part, plan in plans.items() for item in (*plan.requests, *self.undo.requests(part, plan)))
         changes = (change for part, plan in plans.items() for change in _list_proposed_changes(part, plan))
         return [*self.operation.hosts().approval.beyond_plan(changes), *map(self._name_backup_in_request, requests)]
@@ -283,7 +288,7 @@ class RestoreRun:
                 emit_note(Note.warning(_describe_failed_comparison(part, further)))
             raise
         try:
-            left = self._record_changes(part, plan, reasons)
+            remaining = self._record_changes(part, plan, reasons)
         except FATAL:
             raise
         except RunbookError as error:
@@ -292,12 +297,12 @@ class RestoreRun:
             error.message = _describe_failed_comparison(part, error)
             record_failure("restore", part.name, error)
             raise
-        if left:
-            _record_differences(part, left, Status.FAILED)
-            StepResult("restore", part.name, Status.FAILED, f"{plural(len(left), 'item')} not restored").record()
+        if remaining:
+            _record_differences(part, remaining, Status.FAILED)
+            StepResult("restore", part.name, Status.FAILED, f"{plural(len(remaining), 'item')} not restored").record()
         else:
             _record_differences(part, (), Status.OK)
-        return [item.subject for item in left]
+        return [item.subject for item in remaining]
 
     def _record_changes(self, part: RestorablePart, plan: RestorePlan, reasons: Mapping[str, str]) -> list[Difference]:
         """Compare the part again, and record the differences that are gone, also in `done`.
@@ -305,13 +310,15 @@ class RestoreRun:
         Return the remaining ones, with `reasons` as their obstacles.
         """
         announce(f"compare {part.name} again, to confirm the result")
-        left = [replace(item, obstacle=reasons.get(item.subject, item.obstacle)) for item in part.compare(self.backup)]
-        places = {(item.host, item.subject) for item in left}
+        remaining = [
+            replace(item, obstacle=reasons.get(item.subject, item.obstacle)) for item in part.compare(self.backup)
+        ]
+        places = {(item.host, item.subject) for item in remaining}
         if done := [item for item in plan.feasible if (item.host, item.subject) not in places]:
             self.done[part.name] = done
             _record_differences(part, done, Status.CHANGED)
-        unseen = sorted(reasons.keys() - {item.subject for item in left})
-        return left + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]
+        unseen = sorted(reasons.keys() - {item.subject for item in remaining})
+        return remaining + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]
 
 
 def _list_proposed_changes(part: RestorablePart, plan: RestorePlan) -> list[ProposedChange]:
@@ -332,7 +339,7 @@ def _describe_failed_comparison(part: RestorablePart, error: RunbookError) -> st
 
 
 def _record_differences(part: RestorablePart, differences: Sequence[Difference], status: Status) -> None:
-    """Record each difference with a status, or that the part has none. One that `waits` is not `changed`."""
+    """Record each difference with a status, or that the part has none. A row that only `waits` gets `ok`."""
     for item in differences:
         own = Status.OK if item.waits and status is Status.CHANGED else status
         summary = item.summary

@@ -90,6 +90,7 @@ class Restore(Operation):
     arguments: Arguments
 
     def configure(self, *values: object, **given: object) -> None:
+        """Validate the arguments, and store the backup and the parts to restore from it. Raises ParameterError."""
         super().configure(*values, **given)
         arguments = self.arguments
         hosts = tuple(host.name for host in arguments.hosts)
@@ -132,7 +133,9 @@ class Restore(Operation):
         self._planned_age = self.choices.fixed.get(_AGE, self._ages[-1])
 
     def examine_site(self) -> None:
-        """Record the backup, so that the apply of this plan and a later attempt take the same."""
+        """Record the backup and its age, so that a later apply takes the same. An apply records: nothing
+        changed yet.
+        """
         record_choice(BACKUP, self._backup.id)
         record_choice(_AGE, self._planned_age)
         if self.mode is Mode.APPLY:
@@ -169,12 +172,14 @@ class Restore(Operation):
             refuse("backup", f"{self._backup.id} is partial: saving {', '.join(failed)} failed", hint)
 
     def _refuse_absent_parts(self) -> None:
+        """Raise ParameterError if the backup lacks a part that was named, or has no part to restore at all."""
         lacks_named_part = bool(self._selection.named and self._absent)
         if lacks_named_part or not self._kinds:
             hint = f"it has {', '.join(self._backup.manifest.parts) or 'no part'}"
             refuse("backup", f"{self._backup.id} has no {', '.join(self._absent) or 'part to restore'}", hint)
 
     def _refuse_parts_without_service(self, of_site: Set[str]) -> None:
+        """Raise ParameterError if a part to restore is not among `of_site`, the parts that this site has."""
         # Data directories belong to apps, which the site need not name.
         if lacking := [kind.name for kind in self._kinds if kind.name not in {*of_site, "data"}]:
             hint = "add it to the parameters and roll it out, or leave it out with --without"
@@ -310,6 +315,7 @@ class Restore(Operation):
         return self._checked
 
     def _build_part(self, kind: type[RestorablePart]) -> RestorablePart:
+        """Return the object that restores a part: in place, or with `into` beside the live data or database."""
         into = self.arguments.into
         if not into:
             return kind(self.hosts(), self._selection)
@@ -391,7 +397,7 @@ class Restore(Operation):
         return shlex.join(["runbook", "restore", str(self.site.file), *words])
 
     def _list_stateful_parts(self, undo: Undo) -> list[RestorablePart]:
-        """Return the parts `database` and `data`, on which apps start, whether this run restores them or not."""
+        """Return the parts `database` and `data`, if the site, the backup or an unfinished restore has them."""
         parts = (
             kind(self.hosts(), BackupSelection()) for name, kind in RESTORABLE.items() if name in ("database", "data")
         )

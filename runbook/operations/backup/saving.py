@@ -142,6 +142,9 @@ class BackUp(Operation):
     arguments: Arguments
 
     def configure(self, *values: object, **given: object) -> None:
+        """Validate the arguments, and store the recipients, the directory and the parts to save. Raises
+        ParameterError.
+        """
         super().configure(*values, **given)
         self.arguments = arguments = self._fill_site_defaults(self.arguments)
         if bool(arguments.recipients) == arguments.unencrypted:
@@ -166,13 +169,13 @@ class BackUp(Operation):
 
     def _fill_site_defaults(self, arguments: Arguments) -> Arguments:
         """Return the arguments with the values of the site's `backups`, as far as the chosen parts use them."""
-        stated = self.site.backups
+        site_backups = self.site.backups
         defaults: dict[str, object] = {}
         if not (arguments.recipients or arguments.unencrypted):
-            defaults["recipients"] = stated.recipients
+            defaults["recipients"] = site_backups.recipients
         wants_data = "data" not in arguments.without and ("data" in arguments.only or not arguments.only)
         if wants_data and not arguments.data:
-            defaults["data"] = tuple(dict.fromkeys(map(app_id, stated.data)))
+            defaults["data"] = tuple(dict.fromkeys(map(app_id, site_backups.data)))
         return arguments.model_copy(update=defaults)
 
     @section("1", "Save")
@@ -228,7 +231,8 @@ class BackUp(Operation):
         return self.changes()
 
     def _record_lost_store(self, store: Store) -> None:
-        """If the store lacks the backups of earlier records, enter that in its ledger and warn. Raises BackupError.
+        """If a record saved a backup here, but the store has none, warn and enter that in its ledger. Raises
+        BackupError.
 
         The warning comes at once, because saving may fail.
         """
@@ -310,6 +314,7 @@ class ProveBackup(Operation):
     arguments: BackupSource
 
     def configure(self, *values: object, **given: object) -> None:
+        """Find the backup to prove: by default the newest with a provable part. Raises ParameterError."""
         super().configure(*values, **given)
         self._kinds = [kind for kind in PARTS if kind.prove is not Part.prove]
         # The parts without a proof do not count for `last`: a dead host must not keep a new dump from being proved.
@@ -353,6 +358,7 @@ class ProveBackup(Operation):
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
 
     def _warn_of_other_backups(self) -> None:
+        """Emit a note for each newer backup that was passed over, and each part whose last backup is another one."""
         for text in self.arguments.passed_over(self._backup, [kind.name for kind in self._kinds]):
             emit_note(text)
         for name, other in self._newest.items():

@@ -47,7 +47,7 @@ def _find_non_systemd_files(host: HostFacts, query: LaunchQuery) -> set[str]:
 
 
 def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
-    """Read the start files of the daemons of a host's roles. Raises HostUnreachable."""
+    """Read the paths from which a host's daemons start, and their containers' definitions. Raises HostUnreachable."""
     queries = _list_launch_queries(hosts.site, host)
     facts = hosts.reading(host.name)
     facts.load(fact for query in queries for fact in query.needed_facts)

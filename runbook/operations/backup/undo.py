@@ -49,8 +49,10 @@ def _list_unfinished(root: Path, backup: Backup, site: Site) -> list[tuple[Path,
     The store of `backup` counts too: when its disk is full, only the rerun has --save-to.
     """
     places = {root.resolve(), backup.blobs.root.resolve()}
-    noted = [(place, item) for place in places for item in unfinished_restores(Store(place)) if item.site == site.name]
-    return sorted(noted, key=lambda pair: pair[1].started)
+    entries = [
+        (place, item) for place in places for item in unfinished_restores(Store(place)) if item.site == site.name
+    ]
+    return sorted(entries, key=lambda pair: pair[1].started)
 
 
 class Undo:
@@ -88,7 +90,7 @@ class Undo:
         self._full: dict[str, StoreFull] = {}  # by part, if its last copy found no room
 
     def name_earlier_state(self) -> None:
-        """Record what each interrupted run before this one has changed, and where its copies are."""
+        """Emit a warning for each earlier interrupted run: what it has changed, and where its copies are."""
         for run in self._earlier:
             attempt = run.attempt
             standing = RestoreStanding(attempt, attempt.path(Store(run.root)), attempt.parts, self._command)
@@ -121,17 +123,20 @@ class Undo:
             self.name_way_back()
 
     def _describe_standing(self) -> list[str]:
+        """Return the lines on what this run has changed so far, and on what to do next."""
         follows_changes = any(run.attempt.has_changed(DATABASE) for run in self._earlier)
         path = self._attempt.path(Store(self._root))
         standing = RestoreStanding(self._attempt, path, self._parts, self._command, follows_changes)
         return [*standing.changes(_MOST_NAMED), *standing.hints()]
 
     def _record_standing(self) -> None:
+        """Once a part has begun, put what was changed and how to undo it into the record's journal."""
         if self._attempt.parts:
             way_back = list(map(str, self._build_undo_order(self._attempt).lines())) or [_NO_WAY_BACK]
             record_standing(*self._describe_standing(), *way_back)
 
     def _build_undo_order(self, attempt: RestoreAttempt) -> UndoOrder:
+        """Return the order that undoes `attempt`, and the interrupted runs that it continues."""
         own = SavedRun(self._root.resolve(), attempt, [self._copied[name] for name in attempt.saved])
         continued = [run for run in self._earlier if self._is_continuation_of(run.attempt)]
         return UndoOrder([*continued, own], self._selection, self._parts)
@@ -168,16 +173,15 @@ class Undo:
         return [f"the disk of {self._root} is full: to keep a copy, make room there, or {_SAVE_TO}"]
 
     def save(self, plans: Plans, record: str) -> bool:
-        """Back up the items that these plans overwrite and this run has not tried to save. Return whether there were
-        any.
+        """Back up the items that these plans overwrite, unless this run has tried that. Return whether there were any.
 
         What fails becomes one of the `requests`. Raises BackupError if the store cannot be written at all.
         """
-        lost = {part: items for part, plan in plans.items() if (items := self._list_untried_items(part, plan))}
-        if not lost:
+        overwritten = {part: items for part, plan in plans.items() if (items := self._list_untried_items(part, plan))}
+        if not overwritten:
             return False
-        saved = self._write_copy({part: plans[part] for part in lost}, record)
-        for part, items in lost.items():
+        saved = self._write_copy({part: plans[part] for part in overwritten}, record)
+        for part, items in overwritten.items():
             self._tried.update(_build_item_key(part, item) for item in items)
             unsaved = self._unsaved.setdefault(part.name, {})
             if failure := saved.manifest.failures.get(part.name):
@@ -186,7 +190,7 @@ class Undo:
                 unsaved |= saved.manifest.health(part.name).lacks
         if not saved.manifest.parts:
             return True
-        self._add_copy(saved, lost)
+        self._add_copy(saved, overwritten)
         return True
 
     def save_again(self, part: RestorablePart, plan: RestorePlan, record: str) -> None:
@@ -289,6 +293,7 @@ class Undo:
                 self._write_entry(root, replace(attempt, parts=left if left.keys() - attempt.ended else {}))
 
     def _covers_selection(self, part: str, names: Collection[str]) -> bool:
+        """Return whether this run restores all of a part, or at least an earlier run's `names` (empty: all)."""
         if part not in self._selection.within:
             return True
         return bool(names) and set(names) <= set(self._selection.within[part])
@@ -310,6 +315,7 @@ class Undo:
             raise _build_unsavable_error(error) from error
 
     def _save_part(self, part: RestorablePart, plan: RestorePlan, writer: BackupWriter) -> dict[str, Any]:
+        """Add what a plan overwrites to `writer`, and return the summary. Remember in `_full` if the store is full."""
         self._full.pop(part.name, None)
         try:
             return part.save_overwritten(writer, plan=plan)

@@ -147,6 +147,7 @@ class UndoOrder:
         return items
 
     def _is_undone(self, run: SavedRun, copy: BackupManifest, part: str) -> bool:
+        """Return whether to undo a part from `copy`: that run began it, saved it whole, and overlaps this selection."""
         if part not in run.attempt.parts or part not in self._parts or copy.health(part).unfinished:
             return False
         then, now = run.attempt.parts[part], self._selection.within.get(part)
@@ -173,15 +174,17 @@ def _filter_tables(items: Collection[str]) -> set[str]:
 
 def _build_selection(run: SavedRun, items: Set[str]) -> BackupSelection:
     """Return a selection from the dump of a run that has the tables among `items`, and no other table."""
-    spared = _filter_tables(run.covered - items)
-    if not spared:
+    kept_tables = _filter_tables(run.covered - items)
+    if not kept_tables:
         return BackupSelection(parts=(DATABASE,))
 
     def within(database: str, among: Set[str]) -> set[str]:
         return {item for item in among if BackupSelection(databases=(database,)).selects(DATABASE, item)}
 
     whole = [
-        name for name in _list_names_of_kind(run.held, "database") if within(name, items) and not within(name, spared)
+        name
+        for name in _list_names_of_kind(run.held, "database")
+        if within(name, items) and not within(name, kept_tables)
     ]
     rest = set(items).difference(*(within(name, items) for name in whole))
     return BackupSelection(databases=tuple(whole), tables=(*tables(rest), *_list_names_of_kind(rest, "view")))

@@ -98,6 +98,7 @@ class SoftwareBundle:
         return faults
 
     def _find_wrong_part_sizes(self) -> dict[str, str]:
+        """Return a fault for each part of the archive whose size does not fit the list of contents."""
         if not self.parts:
             return {}
         sizes = {name: file.size for name, file in self.contents.files.items() if not file.earlier}
@@ -105,7 +106,7 @@ class SoftwareBundle:
         return archive.wrong_sizes(self.parts, archive.tar_size(sizes), self.contents.part_size)
 
     def unpack(self, target: Path) -> int:
-        """Write the files below `target`, and return how many were not there yet.
+        """Write the files below `target`, and return how many were new or replaced.
 
         Raises BackupError, before anything is written, if a file is damaged or missing, if a link leads out of
         `target`, or if a file would be replaced that no earlier bundle put there. After any other error, run it again.

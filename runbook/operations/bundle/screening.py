@@ -81,6 +81,7 @@ def _parse_json_or_yaml(content: bytes) -> object:
 
 
 def _is_named_secret(section: str, name: str, value: object) -> bool:
+    """Return whether a flag, setting, variable or label looks like a secret by its name and value."""
     if section in ("flags", "settings"):
         return holds_secret(name, value) and not words.is_path(str(value))
     return section in ("env", "labels") and isinstance(value, str) and words.may_be_secret_pair(name, value)

@@ -121,9 +121,7 @@ class ClusterCheck(Operation):
         )
 
     def _compare_with_last_check(self, topic: str, heading: str, reading: SectionReading) -> ComparedFindings:
-        """Return a section's findings, compared with those of the last check that finished it. Store them in the
-        record.
-        """
+        """Return a section's findings, compared with the last check that finished it. Store them in the record."""
         name = f"findings.{topic}"
         checks = baseline.read_earlier_checks(self.directory.absolute(), self.site.name)
         earlier = from_builtins(next((values[name] for values in checks if name in values), {}), SectionMemory)
@@ -134,8 +132,7 @@ class ClusterCheck(Operation):
         return ComparedFindings(heading, tuple(comparison.findings), comparison.gone, margin)
 
     def _record_verdict(self, topic: str, result: ComparedFindings) -> ComparedFindings:
-        """Add `result` to the examined topics, record the verdict so far (later sections may fail), and return
-        `result`.
+        """Add `result` to `_examined`, record the verdict so far (later sections may fail), and return `result`.
 
         Raises DriftFound in verify mode if one of its findings raises the alarm.
         """
@@ -151,6 +148,7 @@ class ClusterCheck(Operation):
         return result
 
     def _record_docker_versions(self, cluster: ClusterReading) -> None:
+        """Ask each host with Docker for its version, and put those that answer into the record."""
         names = [host.name for host in self.site.having("docker")]
         answers = run_concurrently(lambda name: cluster.host(name)[ProgramVersion("docker")], names)
         for name, answer in zip(names, answers, strict=True):

@@ -141,7 +141,7 @@ _NO_COMPLAINT = (" - INFO ", " - DEBUG ", "http.cpp", "HTTP GET for")
 
 
 def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: HostClock) -> list[Incident]:
-    """Return the known failures in the logs of one host. The same failure in several of its logs is returned once."""
+    """Return a host's known failures that are logged often enough. One in several logs counts from the fullest."""
     site = site.on(host)
     by_cause: dict[tuple[str, str], dict[str, Incident]] = {}
     paths = {

@@ -56,7 +56,9 @@ class SlaveOperation(Operation):
     _planned: tuple[str, ...] = ()  # outside apply mode: the hosts that an apply would have drained by now
 
     def _drain_slave(self, site: Site, host: HostParameters) -> DrainPlan:
-        """Get approval, move the tasks off a slave of `site`, and set its maintenance mode to down. Return the plan."""
+        """Get approval, move the tasks off a slave of `site`, and set its maintenance mode to down. Return the plan.
+        Outside apply mode, add the host to `_planned` instead of changing it.
+        """
         hosts = self.on([host])
         with masters_of(site) as masters, part_of_a_change():  # the gates show the whole drain
             plan = self.agree(lambda: self._plan_drain(site, masters, host), DrainPlan.requests)
@@ -103,9 +105,11 @@ class SlaveOperation(Operation):
                     raise CheckFailed(message, f"first drain {other.name} again, or return it")
 
     def _list_planned_before(self, host: HostParameters) -> tuple[str, ...]:
+        """Return the hosts that an apply would have drained before `host`; none in apply mode."""
         return tuple(takewhile(lambda name: name != host.name, self._planned))
 
     def _check_drainable(self, masters: Masters, host: HostParameters) -> CheckOutcome:
+        """Check that the slave is active or the host runs nothing, and that Mesos lists or has scheduled the host."""
         machine = MachineState.ask(masters.leader(), host)
         outcome = machine.accounts_for_tasks(self.on([host]), host.name)
         if outcome.holds and machine.slave is None and machine.scheduled is None:
@@ -181,7 +185,9 @@ class SlaveOperation(Operation):
     def _scale_back(
         self, site: Site, host: HostParameters, sizes: OriginalSizes, approved: Collection[Surplus] = ()
     ) -> None:
-        """Scale back the apps that a drain left scaled up, and remove the file of sizes. Ask unless `approved`."""
+        """Scale back the apps that a drain left scaled up, and remove the host's file of sizes. Ask unless
+        `approved`.
+        """
 
         def requests(surpluses: Mapping[str, Surplus]) -> list[GateRequest]:
             most = {surplus.app: surplus.now for surplus in approved}
@@ -199,6 +205,9 @@ class SlaveOperation(Operation):
     def _warn_of_changed_apps(
         sizes: OriginalSizes, apps: Mapping[str, MarathonApp], surpluses: Collection[str]
     ) -> None:
+        """Warn of each app that is larger than before an earlier drain, but stays so because someone changed
+        it since.
+        """
         for name, size in sizes.sizes.items():
             if name in apps and name not in surpluses and (now := apps[name].instances) > size:
                 text = f"{name} keeps its {now} instances: it had {size} before an earlier drain, but was changed since"
@@ -244,6 +253,7 @@ def _check_accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
 
 
 def _is_starting(task: MarathonTask, checked_apps: set[str]) -> bool:
+    """Return whether a task is staging, or runs without the first result of its app's health check."""
     lacks_first_result = task.state == "running" and task.app in checked_apps
     return task.state == "staging" or lacks_first_result
 

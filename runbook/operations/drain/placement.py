@@ -130,9 +130,7 @@ class DrainForecast:
         return sum(task.app == app and task.slave_id == self._ids.get(host) for task in self._tasks.values())
 
     def lose(self, host: str) -> list[TaskMove]:
-        """Predict the fate of a failing slave's tasks, none of which is replaced before it ends. Move them in the
-        model.
-        """
+        """Like `drain`, which changes the model, but for a slave that fails: no task is replaced before it ends."""
         if host in self._ids:
             self._silent.add(self._ids[host])
         return self.drain(host)
@@ -159,18 +157,18 @@ class DrainForecast:
     def _drain_app(self, host: str, app: MarathonApp, instances: int) -> list[TaskMove]:
         """Return the prediction for each task of one app on a host, and move or remove these tasks in the model."""
         tasks = [task for task in self._tasks.values() if task.app == app.id]
-        here = [task for task in tasks if task.slave_id == self._ids[host]]
+        on_host = [task for task in tasks if task.slave_id == self._ids[host]]
         data, leaves_data = app.data, self._may_leave_data_behind(app, host)
         is_silent = self._ids[host] in self._silent
         surplus = 0 if data or is_silent else max(0, len(tasks) - instances)
-        moves = [TaskMove(host, app.id, task.id, Effect.MOVES, "replaced already") for task in here[:surplus]]
+        moves = [TaskMove(host, app.id, task.id, Effect.MOVES, "replaced already") for task in on_host[:surplus]]
         obstacle = "it is lost with its slave" if is_silent else next(_list_scale_up_obstacles(app), "")
-        for task in here[surplus:]:
+        for task in on_host[surplus:]:
             effect, reason = Effect.MOVES, ""
             fit, lacks = self._find_room(app, tasks)
             if fit is None or obstacle:
                 effect, reason = Effect.RESTARTS, obstacle or lacks
-                fit, lacks = self._find_room(app, [other for other in tasks if other not in here])
+                fit, lacks = self._find_room(app, [other for other in tasks if other not in on_host])
             del self._tasks[task.id]
             if fit is None:
                 moves.append(TaskMove(host, app.id, task.id, Effect.STOPS, "", lacks, data, leaves_data))
@@ -179,7 +177,7 @@ class DrainForecast:
             self._tasks[successor.id] = successor
             tasks.append(successor)
             moves.append(TaskMove(host, app.id, task.id, effect, self._names[fit.slave.id], reason, data, leaves_data))
-        for task in here[:surplus]:
+        for task in on_host[:surplus]:
             del self._tasks[task.id]
         return moves
 

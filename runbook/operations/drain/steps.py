@@ -66,6 +66,7 @@ class MovedTasks(NamedAppStep[MarathonApp]):
         return MarathonApp.of(client.app(self.app))
 
     def plan(self, state: MarathonApp) -> Change | None:
+        """Return the change that moves the app's tasks off the slave; None if only `staying` ones run there."""
         if not (tasks := self._list_leaving_tasks(state)):
             return None
         summary = f"scale up, wait for health, then kill {plural(len(tasks), 'task')} and scale to {self.instances}"
@@ -117,8 +118,7 @@ class MovedTasks(NamedAppStep[MarathonApp]):
     def _resize_app(
         self, client: Marathon, app: MarathonApp, size: int, send: Callable[[], AppChange]
     ) -> tuple[AppChange, Scaling]:
-        """Call `send`, which gives the app this size, and `remember` before and after. Return its result and the
-        Scaling.
+        """Call `send`, which gives the app this size, between two calls of `remember`. Return its result and Scaling.
 
         Raises StepFailed, without sending, if someone else has changed the app.
         """

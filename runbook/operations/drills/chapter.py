@@ -153,6 +153,9 @@ class FailoverDrill(Operation):
         return health
 
     def _build_scenario(self) -> Scenario:
+        """Ask the cluster, and return the drill's victims and predictions. Raises StepFailed if one cannot be
+        frozen.
+        """
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
         for host, roles in scenario.victims.items():
             faults.require_units(self.hosts().only(host), roles)
@@ -163,23 +166,23 @@ class FailoverDrill(Operation):
 
         Checks the cluster's health again after the answer. Records skipped steps and raises GateRefused if refused.
         """
-        lab, shown = is_lab(self.site), list[Scenario]()
+        lab, scenarios = is_lab(self.site), list[Scenario]()
 
         def plan() -> Scenario:
-            if shown:  # the answer may have taken long
+            if scenarios:  # the answer may have taken long
                 self.wait_until(f"{HEALTHY} after the approval", self._check_ready, 30.0)
-            shown.append(self._build_scenario())
-            return shown[-1]
+            scenarios.append(self._build_scenario())
+            return scenarios[-1]
 
         approval = self.hosts().approval
         try:
             return replace(approval, yes=approval.yes and lab).agree(self.mode, plan, lambda it: it.requests(self.site))
         except GateRefused as refused:
-            gates = [request.name for request in shown[-1].requests(self.site)]
+            gates = [request.name for request in scenarios[-1].requests(self.site)]
             quoted = [f"'{gate}'" for gate in gates]
             summary = f"gate {' or '.join(quoted)} was not approved"
-            for host in shown[-1].victims:
-                StepResult(host, self._build_fault(shown[-1], host).name, Status.SKIPPED, summary).record()
+            for host in scenarios[-1].victims:
+                StepResult(host, self._build_fault(scenarios[-1], host).name, Status.SKIPPED, summary).record()
             if lab or "--yes" not in (refused.hint or ""):
                 raise
             hint = f"add {' and '.join(quoted)} to approvals in the parameters: --yes approves a drill only on a lab"
@@ -255,6 +258,7 @@ def _check_reaction(site: Site, scenario: Scenario, observer: Observer) -> Check
 
 
 def _check_slave_removed(site: Site, scenario: Scenario, observer: Observer, host: str) -> CheckOutcome:
+    """Check with the master that `observer` last saw leading that it has removed the slave of `host`."""
     if (leader := observer.leader("mesos_master")) is None:
         return CheckOutcome(False, "no master leads")
     # The leader is asked directly: a frozen master would delay the answer.
@@ -277,6 +281,7 @@ def _check_health(site: Site) -> CheckOutcome:
 
 
 def _check_recovery(site: Site, observer: Observer) -> CheckOutcome:
+    """Check that `observer` last saw a leader for each elected role, and that all daemons take part."""
     if missing := [ROLES[role].title for role in ELECTED if observer.leader(role) is None]:
         return CheckOutcome(False, f"{', '.join(missing)}: no leader", hint="run the operation cluster_check")
     return completeness(site)

@@ -116,8 +116,8 @@ def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
             return HostMember(hosts.site, host).process is None
         return not main_pid(host, PROGRAMS[role])
 
-    found = hosts.examine(lambda host: [PROGRAMS[role] for role in roles if is_beyond_reach(host, role)])
-    for name, programs in found.items():
+    unfreezable = hosts.examine(lambda host: [PROGRAMS[role] for role in roles if is_beyond_reach(host, role)])
+    for name, programs in unfreezable.items():
         if isinstance(programs, Unknown):
             if not programs.unreachable:  # the drill's own steps report a host that does not answer
                 raise StepFailed(f"{name}: could not determine how its daemons run: {programs}", "check the host")

@@ -151,13 +151,13 @@ class Scenario:
         detection = self.before.detection
         if role == "zookeeper" and self.drill == "quorum":  # the drill lasts until Mesos has given up its leader
             return detection[role] + detection["mesos_master"] + TAKEOVER
-        inherited = 0.0 if role == "zookeeper" else self.outage("zookeeper")
+        zookeeper_outage = 0.0 if role == "zookeeper" else self.outage("zookeeper")
         # Any client may be connected to the silent member, and lose its session before it finds another one.
-        exposed = role != "zookeeper" and self.hosts("zookeeper")
-        if exposed and role == "marathon" and self.before.marathon_exits:
-            return inherited + detection[role] + MARATHON_RESTART
-        if exposed or self.before.leaders[role] in self.hosts(role):
-            return inherited + detection[role] + TAKEOVER
+        may_lose_session = role != "zookeeper" and self.hosts("zookeeper")
+        if may_lose_session and role == "marathon" and self.before.marathon_exits:
+            return zookeeper_outage + detection[role] + MARATHON_RESTART
+        if may_lose_session or self.before.leaders[role] in self.hosts(role):
+            return zookeeper_outage + detection[role] + TAKEOVER
         # Marathon's leader abdicates when it loses the master, and its successor registers with the next one.
         return self.outage("mesos_master") + TAKEOVER if role == "marathon" and self.outage("mesos_master") else 0
 

@@ -110,8 +110,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         change = self._transition
         joining, leaving = change.joining("mesos_master"), self._order_leaving_masters()
         if joining:
-            announced = MasterEnsemble.ask(self.site).answering
-            unstarted = self.on(host for host in joining if host.name not in announced)
+            answering = MasterEnsemble.ask(self.site).answering
+            unstarted = self.on(host for host in joining if host.name not in answering)
             for host in unstarted:
                 steps.require_empty(self.on([host]), replicated_log(self.site.on(host).mesos.master.work_dir))
             for name, work_dir in steps.master_work_dirs(unstarted).items():
@@ -276,11 +276,14 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         return Findings(self.site.name, tuple(findings))
 
     def _wait_for_voters(self, hosts: Members, needed: int) -> None:
+        """In apply mode, wait until the log replicas of `needed` masters on `hosts` vote. Raises CheckFailed."""
         site, names = self._transition.overlap("mesos_master"), ", ".join(host.name for host in hosts)
         self.wait_until(f"{needed} of {names} vote", lambda: masters.voters(site, self.on(hosts), needed), 180.0)
 
     def _fence_master(self, host: HostParameters, later: Members) -> None:
-        """Wait until the site's masters and those replaced `later` have a quorum, then stop a master for good."""
+        """Wait until the site's masters and those replaced `later` have a quorum. Then stop and disable a master,
+        remove its file `quorum` and set its log aside, unless it is lost; wait until it has left ZooKeeper.
+        """
         change = self._transition
         address = f"{ip_of(host)}:{change.previous.on(host).mesos.master.port}"
         self._wait_for_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
@@ -331,6 +334,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
 
 def _check_slave_listed(machine: MachineState) -> CheckOutcome:
+    """Check that the leader lists the machine's slave, or has the machine down for maintenance."""
     if machine.slave is None and machine.mode != "down":
         hint = "read the log of the slave; to remove the slave without a drain, stop it and end its tasks first"
         return CheckOutcome(False, "its slave runs but is not registered", hint=hint)

@@ -49,7 +49,9 @@ class EnsembleOperation(Operation):
     _transition: Transition
 
     def _change_ensemble(self, selected: Callable[[EnsembleStage], object]) -> None:
-        """Run the `selected` stages that are not complete, and retire leaving members. Sets `_transition.order`."""
+        """Run the `selected` stages that are not complete; stop each leaving member, and set its data aside. Stores the
+        order of the members in `_transition`.
+        """
         if not self._transition.stages:
             return
         staying = self._read_staying_members()
@@ -181,22 +183,24 @@ class EnsembleOperation(Operation):
         self.wait_until(f"{host.name} serves", lambda: _check_serves(site, host))
 
     def _restart_with_new_list(self, stage: EnsembleStage) -> None:
-        """Write the new list to each member that stays and restart it, the leader last."""
+        """Write the new list to each member that stays and restart it, the leader last. A leaving member that leads is
+        first restarted, so that another one takes over.
+        """
         site = self._build_site_with(stage.after)
-        longer = site if stage.joining else self._build_site_with(stage.before)
+        longer_site = site if stage.joining else self._build_site_with(stage.before)
         if stage.leaving and not stage.joining and self.mode is Mode.APPLY:
             with part_of_a_change():  # a plan cannot know who will lead by now
-                self._resume_hand_over(longer, stage, stage.leaving)
-                self._hand_over(longer, stage.leaving)
+                self._resume_hand_over(longer_site, stage, stage.leaving)
+                self._hand_over(longer_site, stage.leaving)
 
         def member_steps(host: HostParameters) -> list[Step]:
             return [*settings(site, host, former=stage.leaving), self._build_service_step(site.on(host), stage)]
 
         self.on(self._transition.alive(stage.staying)).rolling(
             member_steps,
-            before=lambda host: _check_can_spare(self._ask_ensemble(longer), host),
+            before=lambda host: _check_can_spare(self._ask_ensemble(longer_site), host),
             until=lambda host: _check_serves(site, host),
-            order=lambda hosts: self._ask_ensemble(longer).order(hosts),
+            order=lambda hosts: self._ask_ensemble(longer_site).order(hosts),
             patience=120.0,
         )
 
@@ -283,6 +287,7 @@ def _check_can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:
 
 
 def _check_serves(site: Site, host: HostParameters) -> CheckOutcome:
+    """Check that the member on `host` serves requests, and that the ensemble has a leader."""
     ensemble = Ensemble.ask(site)
     if ensemble[host.name].stats is not None:
         return ensemble.led()
@@ -310,6 +315,7 @@ class Reconfiguration(ApiStep[Site, Mapping[str, str]]):
             return ZooCfg.parse(zookeeper.get(_CONFIG)[0]).servers
 
     def plan(self, state: Mapping[str, str]) -> Change | None:
+        """Return the change that adds, corrects or removes the member's line; None if `state` already agrees."""
         if not self.line:
             return Change("remove", f"-{self.key}={state[self.key]}\n") if self.key in state else None
         if self.key not in member_differences(state, {self.key: self.line}, self.client_port):
@@ -317,6 +323,7 @@ class Reconfiguration(ApiStep[Site, Mapping[str, str]]):
         return Change("add", before_after({self.key: (state.get(self.key, "none"), self.line)}))
 
     def apply(self, client: Site, change: Change) -> None:
+        """Send `reconfig` to add or remove the member. Raises StepFailed if ZooKeeper's ACL refuses it."""
         with session(client.zookeeper_hosts) as zookeeper:
             if (digest := client.zookeeper.lock_digest) is not None:
                 zookeeper.add_auth("digest", digest.resolve().reveal())

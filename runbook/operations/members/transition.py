@@ -183,6 +183,7 @@ class Transition:
         return rows
 
     def _describe_loss(self, host: HostParameters, role: Role) -> str:
+        """Return what becomes of a lost host's role; for the slave with MySQL's data, add that this data is lost."""
         text = "not contacted; it must never run again"
         if role == "mesos_slave" and self._runs_mysql and data_host(self.previous).name == host.name:
             return f"{text}; the data of MySQL in {self.previous.mysql.volume or 'its container'} is lost with it"
@@ -238,6 +239,7 @@ class Transition:
                     yield f"{name} of {new.name}"
 
     def _find_mysql_move(self) -> Iterator[tuple[str, str]]:
+        """Yield message and hint if MySQL would move away from a host that is not lost, and so leave its data."""
         old, new = data_host(self.previous), data_host(self.site)
         if old.name != new.name and old.name not in self.lost:
             message = f"MySQL would move from {old.name} to {new.name} without its data"
@@ -268,6 +270,7 @@ class Transition:
                 yield message, f"give {after.name} a myid above all others"
 
     def _find_unsafe_ensemble_changes(self) -> Iterator[tuple[str, str]]:
+        """Yield message and hint if ZooKeeper has fewer than 3 voters before or after, or if no member stays."""
         voters_before = sum(not host.observer for host in self.previous.having("zookeeper"))
         voters_after = sum(not host.observer for host in self.site.having("zookeeper"))
         if min(voters_before, voters_after) < 3:
@@ -276,6 +279,7 @@ class Transition:
             yield "no member of ZooKeeper stays", "replace the members in two runs"
 
     def _find_outdated_as_found(self) -> Iterator[tuple[str, str]]:
+        """Yield message and hint if `as_found` pins a ZooKeeper URL or a quorum that this change makes wrong."""
         for role, entries in _FOLLOW_THE_MEMBERS.items():
             kept = [name for name in entries if any(self.site.as_found.get(name, {}).values())]
             if kept and self.changes(role):

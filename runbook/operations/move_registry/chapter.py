@@ -203,6 +203,7 @@ class MoveRegistry(Operation):
         self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
 
     def _build_move_request(self, foreign: list[str]) -> GateRequest:
+        """Return the gate request for making the former registry read-only. `foreign`: settings that are not copied."""
         old, new = self._previous.registry_address, self.site.registry_address
         row = {"host": self._former.members[0].name, "consequence": "the registry restarts, and stays read-only"}
         question = f"refuse pushes to {old} from now on, and copy its tags to {new}"
@@ -249,6 +250,7 @@ class MoveRegistry(Operation):
             yield app, former, f"{self.site.registry_address}/{former.removeprefix(self._prefix)}"
 
     def _refuse_missing(self, missing: Mapping[str, str]) -> None:
+        """Raise StepFailed if there are `missing` images, by app, which the new registry lacks."""
         if missing:
             raise StepFailed(
                 f"{self.site.registry_address} lacks the image of {plural(len(missing), 'app')}, left unchanged: "
@@ -257,9 +259,7 @@ class MoveRegistry(Operation):
             )
 
     def _ensure_image(self, image: str) -> bool:
-        """Return whether the new registry has an image, or in a plan will. Copy a missing image that is named by
-        digest.
-        """
+        """Return whether the new registry has an image, or in a plan will. Copy it there if it is named by digest."""
         try:
             if has_image(self.site, image).holds:
                 return True
@@ -277,6 +277,7 @@ class MoveRegistry(Operation):
         return name.is_pinned or (self.mode is not Mode.APPLY and not self._is_copied())
 
     def _check_former_unused(self) -> CheckOutcome:
+        """Check that the former registry is copied and still read-only, and that no app uses its address."""
         if not self._is_copied():
             return CheckOutcome(False, "it accepts pushes again", hint="run section 2 first")
         if apps := images_from(self.site, self._previous):
@@ -293,6 +294,7 @@ class MoveRegistry(Operation):
         return self.on(self._previous.having("registry"), self._previous)
 
     def _is_read_only(self) -> bool:
+        """Return whether the former registry's container has the read-only variable. Raises StepFailed if unknown."""
         (report,) = inspect(self._former, self._previous.registry.container, lines=1)
         if report.problem:
             raise StepFailed(f"{report.host.name}: {report.problem}", report.hint or "check the file `previous`")

@@ -106,6 +106,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
         return tags_of(client, self.tags)
 
     def plan(self, state: Tags) -> Change | None:
+        """Return the change that copies missing and differing tags, with a gate for unapproved overwrites; or None."""
         missing = tuple(tag for tag, digest in self.tags.items() if state.get(tag) != digest)
         diff = "".join(
             (f"-{tag} {state[tag]}\n" if tag in state else "") + f"+{tag} {self.tags[tag]}\n" for tag in missing
@@ -124,6 +125,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
         return self.plan({}) or Change("copy no tag")
 
     def apply(self, client: Registry, change: Change) -> None:
+        """Copy each planned image to `client`, its tag last. Raises StepFailed if that tag was pushed meanwhile."""
         copied: dict[str, str] = {}
         observed = json.loads(change.observed or "{}")
         for done, name in enumerate(change.actions):
@@ -188,6 +190,7 @@ class AppImage(NamedAppStep[App]):
         return client.app(self.app)
 
     def plan(self, state: App) -> Change | None:
+        """Return the change of image; None if the app has it. Raises StepFailed if it has neither that nor `former`."""
         if image_of(state) == self.image:
             return None
         if self.former and image_of(state) != self.former:
@@ -225,6 +228,9 @@ class _Retirement(FactStep):
         return (InspectedContainer(self.name),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the gated change that stops the container; None if it is missing, or stopped with no restart
+        policy.
+        """
         container = named_container(host, self.name)
         if container is None:
             return None

@@ -93,6 +93,7 @@ class AppDefinitions(RestorablePart):
         return "; not covered: ".join([plural(len(apps), "app"), *self._describe_unsaved_data(apps)])
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Add every app's definition and hosts to `writer`; list unsaved data and pods in `writer.uncovered`."""
         with _OneVersion.of(self.site) as marathon:
             apps = with_known_health(
                 _fetch_apps_with_tasks(marathon).values(), lambda: _fetch_apps_with_tasks(marathon).values()
@@ -130,6 +131,7 @@ class AppDefinitions(RestorablePart):
         return app_id(self.site.mysql.app) if self.site.mysql.image in self.site.images else None
 
     def needs(self, backup: Backup) -> list[str]:
+        """Return the one entry of the apps. Raises BackupError if a selected app is MySQL, or is not in the backup."""
         saved = backup.json(ENTRY)["apps"]
         if self._mysql_app_id in self.selection.apps:
             hint = "run chapter 6 of the rollout; for its data, restore with --only database"
@@ -140,6 +142,11 @@ class AppDefinitions(RestorablePart):
         return [ENTRY]
 
     def plan(self, backup: Backup) -> RestorePlan:
+        """Compare the selected apps with Marathon, and plan to create, update or await each. Changes nothing.
+
+        An app whose image is neither in the registry nor restored by an earlier part (`self.coming`) gets an obstacle;
+        if apps were named, that fails a precondition instead. Only apps whose definition is sent get notes.
+        """
         content = backup.json(ENTRY)
         moved = MovedAddresses.of(backup, self.site)
         saved = {name: self._build_saved_app(app, content, moved) for name, app in content["apps"].items()}
@@ -151,16 +158,16 @@ class AppDefinitions(RestorablePart):
             planner = AppPlanner(self.site, marathon, content.get("version", ""), writers)
             restores = [item for app in chosen if (item := planner.plan(app, current.get(app.id)))]
         images = AppImages(self.site)
-        imageless = {item.app.id: text for item in restores if (text := images.obstacle(item, self.coming))}
+        missing_images = {item.app.id: text for item in restores if (text := images.obstacle(item, self.coming))}
         if not self.selection.apps:  # one lost image must not keep all apps away; for named ones it is a precondition
-            restores = [replace(item, obstacle=imageless.get(item.app.id, item.obstacle)) for item in restores]
+            restores = [replace(item, obstacle=missing_images.get(item.app.id, item.obstacle)) for item in restores]
         notes += [
             note for item in restores if item.sends for note in self._list_app_notes(item, backup, content, moved)
         ]
-        if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql_app_id})):
-            notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
+        if not self.selection.apps and (not_in_backup := sorted(current.keys() - saved.keys() - {self._mysql_app_id})):
+            notes.append(f"not in the backup, and left as they are: {first(not_in_backup, NAMED)}")
         rows = tuple(map(_build_difference, restores))
-        return _AppsPlan(rows, tuple(_build_gate_requests(restores)), tuple(notes), restores, saved, imageless)
+        return _AppsPlan(rows, tuple(_build_gate_requests(restores)), tuple(notes), restores, saved, missing_images)
 
     def _select_apps(self, saved: Mapping[str, SavedApp]) -> list[SavedApp]:
         """Return the selected apps in the order of their restore, without that of MySQL."""
@@ -210,6 +217,7 @@ class AppDefinitions(RestorablePart):
                 yield f"{name}: the dependencies of {', '.join(groups)} set the order, but are not sent to Marathon"
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        """Return the claims for the apps whose definition is sent: no deployment locks them, and each has its image."""
         assert isinstance(plan, _AppsPlan)
         names = [item.app.id for item in plan.restores if item.sends and not item.obstacle]
         claim = "no deployment locks an app that is restored"
@@ -246,12 +254,12 @@ class AppDefinitions(RestorablePart):
             planner = AppPlanner(self.site, marathon, backup.json(ENTRY).get("version", ""))
             for done, item in enumerate(feasible):
                 emit_progress("restore apps", host="marathon", done=done, total=len(feasible))
-                if stopped := [
+                if failed_dependencies := [
                     name
                     for name in (*absent, *failures)
                     if any(_is_same_or_member(name, need) for need in item.app.needs)
                 ]:
-                    failures[item.app.id] = f"not changed, because it depends on {', '.join(stopped)}"
+                    failures[item.app.id] = f"not changed, because it depends on {', '.join(failed_dependencies)}"
                     continue
                 try:
                     writers = DataWriters(self.site, planned)  # read again for each app
@@ -276,18 +284,18 @@ class AppDefinitions(RestorablePart):
         if item.sends:
             _require_dependencies(marathon, app, saved)
         images.require(item)
-        now = planner.plan(app, marathon.find(app.id))  # the earlier apps may have taken minutes
-        if now is None:
+        replanned = planner.plan(app, marathon.find(app.id))  # the earlier apps may have taken minutes
+        if replanned is None:
             return
-        if now.sends and now != item:
+        if replanned.sends and replanned != item:
             raise StepFailed("not changed, because its definition or its tasks changed since the plan")
-        if now.deletes:
+        if replanned.deletes:
             deletion = AbsentApp(self.site, app.id)
             deletion.verify(marathon, None, deletion.apply(marathon, deletion.foreseen()))
         try:
-            applied = step.apply(marathon, Change(now.summary)) if now.sends else None
+            applied = step.apply(marathon, Change(replanned.summary)) if replanned.sends else None
         except (ServiceError, StepFailed) as error:
-            if now.deletes:
+            if replanned.deletes:
                 error.message = f"{app.id} is deleted, and its creation failed: {error.message}"
             raise
         if app.ran:
@@ -339,7 +347,7 @@ def _build_difference(restore: AppRestore) -> Difference:
 
 
 def _require_dependencies(marathon: Marathon, app: SavedApp, saved: Mapping[str, SavedApp]) -> None:
-    """Raise CheckFailed unless the apps and groups that `app` depends on are running."""
+    """Raise CheckFailed unless the apps and groups that `app` depends on run, as far as they ran at the backup."""
     for need in app.needs:
         members = [other for name, other in saved.items() if _is_same_or_member(name, need)]
         if members and all(other.ran for other in members):  # what did not run then is not needed now

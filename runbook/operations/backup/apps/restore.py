@@ -129,19 +129,21 @@ class AppPlanner:
         return AppRestore(app, summary, starts=transition.starts, gates=gates, rows=rows if gates else ())
 
     def _plan_creation(self, app: SavedApp) -> AppRestore:
-        """Plan to create a missing app. It needs a gate if it may start without its data, or `transition` has one."""
+        """Plan to create a missing app, with a gate if it may start without its data, or beside another
+        writer of it.
+        """
         if obstacle := self._describe_refusal(app, None):
             return AppRestore(app, "create", exists=False, obstacle=obstacle)
         transition = self._add_other_writers(AppTransition.creating(app.definition))
         summary = f"create; {transition.cost}"
         creation = AppRestore(app, summary, exists=False, starts=transition.starts)
         volumes, target = data_volumes(app.definition), tied_to(app.definition)
-        stays = set(app.hosts) <= {target} and all(volume.is_per_host for volume in volumes)
-        if not (transition.gate or (volumes and transition.starts and not stays)):
+        keeps_its_data = set(app.hosts) <= {target} and all(volume.is_per_host for volume in volumes)
+        if not (transition.gate or (volumes and transition.starts and not keeps_its_data)):
             return creation
         hosts = ", ".join(self.site.names.get(host, host) for host in app.hosts) or "a host that is not known"
         consequence = f"{summary}; {transition.describe(self.site.names)}"
-        if not stays:
+        if not keeps_its_data:
             consequence += f"; it may start without its data on {hosts}"
         return replace(creation, gates=(MOVE_DATA,), rows=((app.id, "", "", consequence),))
 
@@ -192,7 +194,9 @@ class AppImages:
             raise StepFailed(f"not deleted, because the registry cannot be asked for its image {image}", hint)
 
     def obstacle(self, item: AppRestore, coming: Collection[str]) -> str:
-        """Describe the image that an app lacks; empty if it lacks none, or the image is `coming` in this restore."""
+        """Query the registry, and describe the image that an app lacks; empty if it lacks none. `coming`: the items
+        that earlier parts will restore, whose images count as present.
+        """
         if not self._needs_site_image(item):
             return ""
         image = ImageName.parse(image_of(item.app.definition))

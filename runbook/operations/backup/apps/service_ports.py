@@ -51,6 +51,7 @@ def replaced(saved: App, successors: Mapping[int, int]) -> App:
 
 
 def _list_service_ports(app: App) -> list[int]:
+    """Return an app's service ports, from its port mappings, else `portDefinitions`, else `ports`; 0 is unset."""
     if mappings := port_mappings_of(app):
         return [mapping.get("servicePort", 0) for mapping in mappings]
     return [definition.get("port", 0) for definition in app.get("portDefinitions") or ()] or app.get("ports") or []

@@ -38,6 +38,7 @@ class DataBeside(DataPart):
         return DataPlan(differences, notes=tuple(self._list_gaps(backup)), replaced=list(copies.values()))
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
+        """Return a row for each new directory that is missing on its host, or differs from the backup."""
         differences = []
         for target in self._locate_copies(backup).values():
             if target.state.kind != "directory":
@@ -54,6 +55,7 @@ class DataBeside(DataPart):
         ]
 
     def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
+        """Unpack each directory on its host, and rename it to its new path. Return those that lack their attributes."""
         assert isinstance(plan, DataPlan)
         reasons = {}
         for target in plan.replaced:

@@ -203,12 +203,12 @@ class AppDirectory:
         resolved = host.need(RealPath(self.path))
         paths = [PathStatus(resolved + suffix) for suffix in ("", _MARK, _STAGED)]
         host.load([*paths, Disk(resolved), FileText(MOUNTS)])
-        present, mark, staged = map(host.value, paths)
+        present, marker, staged = map(host.value, paths)
         kind = "absent"
         if present is not None:
             kind = "directory" if present.kind == "directory" else "other"
         inner = tuple(sorted(mount for mount in read_mounts(host) if mount.startswith(f"{resolved}/")))
-        state = DirectoryState(resolved, kind, mark is not None, staged is not None, host.need(Disk(resolved)), inner)
+        state = DirectoryState(resolved, kind, marker is not None, staged is not None, host.need(Disk(resolved)), inner)
         if kind != "directory" or not state.is_mount_point:
             return state
         is_staged = host.value(PathStatus(f"{resolved}/{WORK_STAGED}")) is not None

@@ -87,6 +87,7 @@ class DataPart(RestorablePart):
         return bool(self.selection.data)
 
     def preview(self) -> str:
+        """Describe the selected apps' data directories on the hosts. Raises BackupError if there is none."""
         survey = DataSurvey(self.hosts, self.selection.data)
         if not survey.directories:
             message = "; ".join(f"{item}: {reason}" for item, reason in survey.lacks.items())
@@ -100,6 +101,9 @@ class DataPart(RestorablePart):
         return sorted(directory.entry for directory in self._select_saved(backup))
 
     def plan(self, backup: Backup) -> DataPlan:
+        """Compare the selected directories with the backup. Plan to replace those that differ, behind a gate, and to
+        unmark those that an interrupted restore has already switched. Changes nothing.
+        """
         differences, replaced, switched, rows = [], [], [], []
         notes = self._list_gaps(backup)
         for target in self._resolve_targets(backup):
@@ -137,6 +141,7 @@ class DataPart(RestorablePart):
         return DataPlan(tuple(differences), requests, tuple(notes), replaced, switched)
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        """Return two claims for each directory to replace: nothing writes to it, and it can be replaced."""
         assert isinstance(plan, DataPlan)
         claims = []
         for target in plan.replaced:
@@ -162,6 +167,9 @@ class DataPart(RestorablePart):
         return marked
 
     def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
+        """Unpack all directories on their hosts; then mark them, move the present ones aside, and swap the new ones in.
+        Return those whose ACLs or attributes could not be restored. Other failures raise.
+        """
         assert isinstance(plan, DataPlan)
         reasons = {}
         for target in plan.replaced:
@@ -302,6 +310,7 @@ class DataPart(RestorablePart):
         return None if self._has_attributes(backup, target, current) else difference("other ACLs or attributes")
 
     def _summarize_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        """Return the summary of the files in the target's saved archive, which is read once and cached."""
         digest = backup.entry(target.entry).sha256
         if digest not in self._summaries:
             self._summaries[digest] = TreeSummary.read(backup.chunks(target.entry), target.entry)

@@ -61,6 +61,7 @@ class DatabaseBeside(DatabasePart):
         return DatabasePlan(differences, notes=notes, created=tables)
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
+        """Return a row for each selected table whose copy in the new database is missing, or has other rows."""
         differences = []
         with SqlConsole(self._server) as console:
             present = list_items(console)
@@ -110,6 +111,7 @@ class DatabaseBeside(DatabasePart):
                         raise StepFailed(message, "select the other tables with --tables, or use another backup")
 
     def _select_tables(self, backup: Backup) -> ItemStates:
+        """Return the selected saved tables that store rows. Raises BackupError if there is none."""
         tables = {
             item: state for item, state in selected(self._load_saved(backup), self.selection).items() if state.has_rows
         }

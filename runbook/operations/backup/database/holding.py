@@ -30,7 +30,9 @@ class HeldTables:
         self._sums: dict[SqlItem, RowSum] = {}
 
     def outdated(self, saved: SavedDatabase, reader: ItemReader) -> list[SqlItem]:
-        """Return the items that clients have changed since the plan, so that it would no longer restore the backup."""
+        """Query the server, and return items that clients have changed since the plan; [] if the plan still holds. It
+        returns at the first kind of change: definitions, then tables that became readable, then rows.
+        """
         plan = self.plan
         now = list_items(self.side)
         watched = {*plan.selected, *plan.touched, *plan.held}
@@ -69,6 +71,7 @@ class HeldTables:
         return item not in self.plan.held or copied.total == self._checksum_rows(item)
 
     def _checksum_rows(self, table: SqlItem) -> RowSum:
+        """Return a locked table's row count and checksum, which the server computes once; the result is cached."""
         if table not in self._sums:
             self.holder.announce(f"compare {table} under its lock")
             self._sums[table] = row_sum(self.holder, table, self.plan.current[table].columns)
@@ -83,6 +86,7 @@ class HeldSaver(DatabaseSaver):
         self._held = held
 
     def save(self, *, may_lock: bool) -> dict[str, Any]:
+        """Add the items in scope to the writer, reading rows through the locking session. Return the summary."""
         held = self._held
         wanted = {*(self._scope or ()), *(SqlItem("database", item.database) for item in self._scope or ())}
         states = {item: deepcopy(state) for item, state in held.plan.current.items() if item in wanted}

@@ -102,7 +102,7 @@ class DatabasePart(RestorablePart):
         ]
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
-        """Save the items that this plan or an earlier one of the run changes, so that the last copy has them all.
+        """Save the items that this plan or an earlier one of the run changes, and keep their states in `_copy`.
 
         Tables without transactions are locked, as the gate states.
         """
@@ -118,6 +118,7 @@ class DatabasePart(RestorablePart):
         return summary
 
     def prove(self, backup: Backup) -> CheckOutcome:
+        """Restore the backup into a temporary MySQL server on a host, compare it, and remove that server."""
         saved, everything = self._load_saved(backup), BackupSelection()
         with scratch_server(self.hosts, _estimate_space(saved, saved.items, is_logged=True)) as server:
 
@@ -133,8 +134,8 @@ class DatabasePart(RestorablePart):
             with SqlConsole(find) as console:
                 fresh = {*plan.created, *_list_account_items(plan)}
                 comparison = DatabaseComparison(console, ItemReader(), saved, everything, fresh)
-                left = comparison.plan()
-        faults = {item.subject: item.summary for item in left.differences}
+                rest = comparison.plan()
+        faults = {item.subject: item.summary for item in rest.differences}
         faults |= {str(item): reason for item, reason in failures.items()}
         if faults:
             texts = [f"{subject}: {text}" for subject, text in faults.items()]
@@ -143,9 +144,9 @@ class DatabasePart(RestorablePart):
         verdict = "equal by the server's checksums" if saved.is_exact else "as in the dump"
         loaded = f"a scratch server loaded {plural(len(counts), 'table')} with {plural(sum(counts), 'row')}, {verdict}"
         limits = comparison.limits()
-        if left.reworded:
+        if rest.reworded:
             limits.append(
-                f"definitions that the scratch server words differently: {first(list(map(str, left.reworded)), 10)}"
+                f"definitions that the scratch server words differently: {first(list(map(str, rest.reworded)), 10)}"
             )
         return CheckOutcome(True, "; ".join([loaded, *limits]))
 
@@ -179,6 +180,7 @@ class DatabasePart(RestorablePart):
                 raise self._build_lock_error(console, tables) from error
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        """Return the claims that the disk has room for the tables to load, and that the plan's locks can be had."""
         assert isinstance(plan, DatabasePlan)
         conditions = []
         if plan.loaded:
@@ -188,8 +190,7 @@ class DatabasePart(RestorablePart):
         return conditions
 
     def _check_lockable(self, plan: DatabasePlan) -> CheckOutcome:
-        """Check that the plan's tables can be locked; in apply mode, by trying. Warn once of each client that may
-        write.
+        """Check that the plan's tables can be locked; in apply mode, by trying. Warn once of each possible writer.
 
         The gate cannot name the clients: its text must not change with each connection.
         """
@@ -239,6 +240,9 @@ class DatabasePart(RestorablePart):
         return self.restore_in_use(backup, plan, Clearance(refuse, lambda plan: None))
 
     def restore_in_use(self, backup: Backup, plan: RestorePlan, clearance: Clearance) -> Mapping[str, str]:
+        """Stage the tables and switch them in, with a new plan whenever clients have changed them meanwhile. Return the
+        failures by item. Raises StepFailed, with no table replaced, if the clients keep doing so.
+        """
         with DatabaseRestore(self._server, self._load_saved(backup), clearance.report) as restore:
             for _ in range(2 * ROUNDS):
                 assert isinstance(plan, DatabasePlan)

@@ -105,6 +105,7 @@ def selected(saved: SavedDatabase, selection: BackupSelection) -> ItemStates:
 
 
 def _is_chosen(saved: SavedDatabase, selection: BackupSelection, state: ItemState) -> bool:
+    """Return whether the backup covers an item, and the selection is empty or names its database or its table."""
     if not saved.covers(state.item) or str(state.owner) in saved.catalog.spared:
         return False
     if state.item.database in selection.databases or not (selection.databases or selection.tables):
@@ -208,7 +209,9 @@ class DatabaseComparison:
         )
 
     def _find_differing_items(self) -> dict[SqlItem, str]:
-        """Return the selected items that differ from the backup, and their missing databases, each with a summary."""
+        """Return the selected items that differ from the backup, and their missing databases, each with a summary. Also
+        fills `_reworded` and `_written`.
+        """
         changes = {item: text for item, state in self._wanted.items() if (text := self._describe_change(state))}
         databases = {SqlItem("database", item.database) for item in changes}
         for database in databases - self._current.keys():
@@ -229,6 +232,7 @@ class DatabaseComparison:
     def _list_account_differences(
         self, incomplete: Accounts, grants: Mapping[str, list[Privilege]]
     ) -> Iterator[Difference]:
+        """Yield a row for each missing or half restored account, and for each account that lacks `grants`."""
         for name in incomplete:
             text = "half restored" if name in self._existing else "missing"
             yield Difference("mysql", f"account {name}", text, overwrites=False)
@@ -247,9 +251,11 @@ class DatabaseComparison:
         return item.kind == "database" and self._saved.catalog.scope is None
 
     def _select_tables_to_lock(self, touched: Collection[SqlItem], created: ItemStates) -> frozenset[SqlItem]:
-        """Return the readable tables that are selected, or tied to a changing one by a trigger or a foreign key.
+        """Return the tables to lock for the switch; none if no table or trigger changes.
 
-        Equal tables count too: a transaction that writes to one of them and to a replaced one would survive in part.
+        These are the readable ones that are selected, or tied to a changing one by a trigger or a foreign key. Unread
+        ones are read from the server now, which stores their definition or `problem` in `self._current`. Unchanged
+        tables count too: a transaction that writes to one of them and to a replaced one would survive in part.
         """
         if not _needs_table_switch(touched):
             return frozenset()
@@ -300,7 +306,8 @@ class DatabaseComparison:
     def _describe_change(self, state: ItemState) -> str:
         """Describe how the server's item differs from the saved `state`; empty if it does not.
 
-        Record, instead of reporting, a fresh item that is worded differently, and a released table with new rows.
+        Two cases are no difference: an item that this run created and the server words differently is added to
+        `_reworded`, and a table that clients wrote to after this run restored it is added to `_written`.
         """
         current = self._current.get(state.item)
         if current is None:
@@ -442,6 +449,7 @@ def _list_saved_parents(tables: ItemStates) -> set[SqlItem]:
 
 
 def _describe_extra_locks(tables: Collection[SqlItem]) -> Iterator[str]:
+    """Yield the note that these tables are locked although they do not change; nothing if there are none."""
     if paths := sorted(table.path for table in tables):
         yield (
             "these tables keep their rows, but their readers and writers wait too during the last comparison "
@@ -450,6 +458,7 @@ def _describe_extra_locks(tables: Collection[SqlItem]) -> Iterator[str]:
 
 
 def _build_grant_requests(grants: Mapping[str, list[Privilege]]) -> Iterator[GateRequest]:
+    """Yield the gate request that lists each privilege to give to an existing account, if there is any."""
     rows = [(f"account {name}", f"given {privilege}", "") for name in grants for privilege in grants[name]]
     if rows:
         question = (

@@ -111,7 +111,9 @@ class DatabaseRestore:
             self._lock_plan_tables()
 
     def finish(self, held: HeldTables) -> dict[SqlItem, str]:
-        """Switch the tables, and restore accounts and other items. Return the reason for each item that failed."""
+        """Switch the tables, and restore accounts and other items. Return the reason for each item that failed.
+        Meanwhile the server has them marked as half restored. The staging is dropped unless a table stayed unplaced.
+        """
         plan, console = self.plan, self._console
         left_out = self._failures.keys() - plan.touched
         switch = TableSwitch(console, plan)
@@ -202,7 +204,9 @@ class DatabaseRestore:
         return {item: grant(self._console, lines, failed) for item, lines in accounts.items() if item not in failed}
 
     def _create_programs(self, done: Collection[SqlItem]) -> None:
-        """Drop and create the planned items that store no rows, except the `done` triggers. Record failures."""
+        """Drop and create the planned items that store no rows, except the `done` triggers, and give existing databases
+        their saved defaults. Record failures.
+        """
         unchanged = self._failures.keys() - self.placed
         self._drop_programs(done, unchanged)
         ordered = creation_order(self.plan.created.values())
@@ -227,7 +231,7 @@ class DatabaseRestore:
                 self._record_failure(item, self._console.attempt(item.drop))
 
     def _replace_programs(self, programs: Collection[SqlItem]) -> None:
-        """Replace each program. The views that fail are tried again, after the grants and in any order."""
+        """Replace each view, routine, trigger or event, and record failures. Retry failed views after the grants."""
         existing: Accounts = {}
         if any(item.kind in ("function", "procedure") for item in programs):
             existing, _ = read_accounts(self._console)
@@ -257,7 +261,9 @@ class DatabaseRestore:
                 self._record_failure(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
 
     def _replace_item(self, item: SqlItem) -> str:
-        """Create an item that stores no rows. If that fails, recreate the former one, and return the reason."""
+        """Create or replace an item that stores no rows, and return "". On failure, recreate the former one;
+        say why.
+        """
         console, database = self._console, identifier(item.database)
         console.announce(f"create {item}")
         try:
@@ -277,6 +283,7 @@ class DatabaseRestore:
         return reason and f"it cannot be created: {reason}"
 
     def _run_creation_script(self, state: ItemState, collation: str) -> str:
+        """Create an item on the server; return the error, or "". After an error, reset the database's `collation`."""
         reason = self._console.attempt(state.script(collation))
         if reason and state.collation not in ("", collation):
             self._console.rows(f"ALTER DATABASE {identifier(state.item.database)} COLLATE {collation};")

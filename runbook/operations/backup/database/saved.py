@@ -140,6 +140,7 @@ class _SavedDump(SavedDatabase):
         return DUMP
 
     def rows(self, table: SqlItem) -> Iterator[bytes]:
+        """Yield a table's INSERT statements from the dump. Reading goes on from the last table, or else restarts."""
         span = self._dump.spans.get(table)
         if span is None:
             return
@@ -159,6 +160,7 @@ class _SavedDump(SavedDatabase):
         return self._dump.longest
 
     def measure(self, console: SqlConsole, state: ItemState) -> RowSum:
+        """Run mysqldump on a table, and return the count and checksum of its output. Store the server's own sum."""
         # This also raises the server's own error for a corrupt table.
         self._server_sums[state.item] = row_sum(console, state.item, state.columns)
         try:

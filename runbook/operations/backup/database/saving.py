@@ -122,6 +122,7 @@ class DatabaseSaver:
                 self._writer.entries.pop(entry_of(item), None)
 
     def _list_items_in_scope(self) -> ItemStates:
+        """List the server's items: all, or those of the scope and their databases."""
         states = list_items(self._console, self._scope or ())
         if self._scope is None:
             return states
@@ -156,7 +157,7 @@ class DatabaseSaver:
         return self._run_for_each_table(tables, lambda state: self._save_table(state, sizes.get(state.item, 0)))
 
     def _hold_definitions(self, tables: Iterable[ItemState]) -> list[SqlItem] | None:
-        """Lock the tables against DDL. Return those that were altered since they were read; None if one fails."""
+        """Lock the tables against DDL. Return those altered since they were read; on a failure, record it: None."""
         altered = []
         for state in tables:
             if state.problem:
@@ -198,7 +199,7 @@ class DatabaseSaver:
         return is_taken
 
     def _run_for_each_table(self, tables: Iterable[ItemState], action: Callable[[ItemState], None]) -> bool:
-        """Call `action` for the tables without a problem. Return False if one fails, which ends the transaction."""
+        """Call `action` for the tables without a problem. If one fails, record that, and return False at once."""
         for state in tables:
             if state.problem:
                 continue

@@ -74,7 +74,9 @@ class TableSwitch:
             self._collations[database] = collation
 
     def run(self) -> None:
-        """Switch the tables. Raises SqlFailed if the present ones cannot be dropped, and what `SqlConsole` does."""
+        """Drop the present tables, rename the staged ones into place, and record the results in the attributes. Raises
+        SqlFailed if the present ones cannot be dropped, and what `SqlConsole` does.
+        """
         plan = self._plan
         self._console.announce("replace the tables")
         steps = list(self._build_locked_steps())
@@ -170,6 +172,7 @@ class TableSwitch:
             steps = steps[done + 1 :]
 
     def _record_success(self, step: _Step) -> None:
+        """Record a finished step: `drop` lets the console reconnect, `trigger` and `rename` fill their sets."""
         if step.kind == "drop":
             self._console.is_pinned = False
         elif step.kind == "trigger" and step.item:

@@ -99,6 +99,7 @@ class RegistryComparison:
         return (file is not None and file.size != size) or self._fetch_blob_size(repository, blob) not in (None, size)
 
     def _fetch_blob_size(self, repository: str, blob: str) -> int | None:
+        """Return the size that the registry reports for a blob, or None. Raises if the whole registry fails."""
         try:
             return self._reported_size(repository, blob)
         except ServiceError as error:

@@ -67,6 +67,9 @@ class RegistryPart(RestorablePart):
         return text + (f"; cannot be listed: {first(sorted(inventory.unlisted), 3)}" if inventory.unlisted else "")
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Add the selected images to `writer`, and return the summary, whose `lacks` are the unreadable ones. Note the
+        images that apps use or the previous backup had, and that the registry lacks.
+        """
         used, earlier = self._list_used_images(writer), self._list_previous_images(writer)
         expected = used | {name for name in earlier if not name.is_pinned}
         with Registry.of(self.site) as registry:
@@ -93,6 +96,7 @@ class RegistryPart(RestorablePart):
         return _build_summary(saved, _key_by_item_name(failures) | dict(inventory.unlisted))
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
+        """Add to `writer` only the present images whose tags the plan gives to other images."""
         assert isinstance(plan, RegistryPlan)
         names = [image.name for image in plan.images if image.replaces]
         with Registry.of(self.site) as registry:
@@ -100,6 +104,7 @@ class RegistryPart(RestorablePart):
         return _build_summary(set(names) - failures.keys(), _key_by_item_name(failures))
 
     def needs(self, backup: Backup) -> list[str]:
+        """Return the entries of the list of images, and of the selected images' manifests and blobs."""
         saved, names = SavedRegistry(backup), {IMAGES}
         for name, digest in self._select_saved_images(backup).items():
             manifests = saved.tree(name.repository, digest)
@@ -108,6 +113,7 @@ class RegistryPart(RestorablePart):
         return sorted(names)
 
     def plan(self, backup: Backup) -> RegistryPlan:
+        """Compare the selected images with the registry. Plan a restart if it may have cached a blob's wrong size."""
         saved, images = SavedRegistry(backup), self._select_saved_images(backup)
         with Registry.of(self.site) as registry:
             _require_running(registry)
@@ -130,6 +136,7 @@ class RegistryPart(RestorablePart):
         return [Precondition("the registry is not known to be read-only", self._check_writable, patience=0)]
 
     def _check_writable(self) -> CheckOutcome:
+        """Check that the registry's container does not have the variable that makes it read-only."""
         (report,) = inspect(self.hosts.having("registry"), self.site.registry.container, lines=1)
         if "true" in report.environment.get(READ_ONLY, ""):
             hint = "wait for the end of the garbage collection, if one runs; otherwise run chapter 7 of the rollout"
@@ -143,6 +150,7 @@ class RegistryPart(RestorablePart):
         return plan.differences
 
     def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
+        """Replace damaged files, restart the registry if planned, and push the images. Return the failures by item."""
         assert isinstance(plan, RegistryPlan)
         with Registry.of(self.site) as registry:
             repair = RegistryRepair(registry, self._directory, SavedRegistry(backup), plan.state)

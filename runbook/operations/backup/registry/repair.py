@@ -41,7 +41,7 @@ class RegistryRepair:
         self._run_for_each_image("repair blobs", images, self._replace_files)
 
     def push(self, images: Sequence[ImageDrift]) -> None:
-        """Push the images. If their files cannot be compared afterwards, download their blobs instead."""
+        """Push the images. If the registry's files cannot be read afterwards, verify the blobs by downloading them."""
         self._run_for_each_image("restore images", images, self._push_image)
         if self._directory.read(self._registry).unavailable:
             self._run_for_each_image("read images back", images, partial(self._verify_by_download, set()))
@@ -85,7 +85,9 @@ class RegistryRepair:
                     self._damaged.remove(manifest.digest)
 
     def _push_image(self, image: ImageDrift) -> None:
-        """Push an image's blobs and manifests, then its tag. Raises StepFailed if the tag was pushed meanwhile."""
+        """Push an image's blobs and manifests, then its tag. Write a manifest's file on the host if the push did not.
+        Raises StepFailed if the tag was pushed meanwhile.
+        """
         registry, name = self._registry, image.name
         registry.copy(self._saved, image.manifests[0], image.digest, self._copied)  # the long part; it touches no tag
         for manifest in image.manifests:
@@ -99,6 +101,7 @@ class RegistryRepair:
         registry.copy(self._saved, image.manifests[0], name.reference, self._copied)
 
     def _fetch_current_digest(self, image: ImageDrift) -> str | None:
+        """Return the digest that the image's name has now; None if it is missing, or fails as it did in the plan."""
         try:
             return self._registry.find_digest(*image.name)
         except UnexpectedAnswer:
@@ -107,6 +110,7 @@ class RegistryRepair:
             return None
 
     def _verify_by_download(self, verified: set[str], image: ImageDrift) -> None:
+        """Download each blob that is not in `verified`, which checks its digest, and add it there."""
         for digest in sorted(stored_blobs(image.manifests) - verified):
             with self._registry.blob(image.name.repository, digest) as pieces:
                 deque(reported(pieces, f"read {digest[:19]}"), maxlen=0)

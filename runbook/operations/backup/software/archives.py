@@ -58,7 +58,7 @@ def zookeeper_scripts(site: Site) -> tuple[str, str]:
 
 
 def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> None:
-    """Add the directory of ZooKeeper on a host. Raises RunbookError."""
+    """Add an archive of a host's ZooKeeper to `harvest`, or reuse an earlier equal one. Raises RunbookError."""
     digest, archive = zookeeper_scripts(hosts.site.on(host))
     checksum, _, paths = hosts.only(host).run_checked(digest)[host].partition("\n")
     identity, listed = checksum[:64], paths.splitlines()
@@ -75,7 +75,7 @@ def image_script(image: UsedImage) -> str:
 
 
 def save_image(harvest: Harvest, hosts: Hosts, host: str, image: UsedImage) -> None:
-    """Add an image, as the Docker of a host saves it. Raises RunbookError."""
+    """Add an image to `harvest`: an earlier backup's archive, else `docker save` on `host`. Raises RunbookError."""
     if not harvest.reuse(image.file, image.id):
         # Docker copies all layers before it prints the first byte.
         stream = read_stream(hosts.session(host), image_script(image), f"image {image}", silence=UPLOAD_DEADLINE)

@@ -86,7 +86,7 @@ class Harvest:
         return ""
 
     def take(self, item: str, hosts: Sequence[str], save: Callable[[str], None]) -> None:
-        """Save an item from the first of these hosts on which `save` succeeds, or else enter it in `lacks`."""
+        """Call `save` for up to `ASKED` of these hosts until it succeeds; otherwise enter the item in `lacks`."""
         reasons = []
         for host in sorted(hosts, key=lambda name: name in self._unreachable)[:ASKED]:
             if not (reason := self.attempt(host, save)):

@@ -243,6 +243,7 @@ def _find_java(host: HostFacts) -> tuple[str, list[PackageBuild]]:
 
 
 def _read_zookeeper_version(host: HostFacts, home: str) -> str:
+    """Return the version of the jar in `home`; `unknown` if there is only zkServer.sh; empty if there is neither."""
     if version := zookeeper_jar_version(host, home):
         return version
     return "unknown" if host.value(PathStatus(f"{home}/bin/zkServer.sh")) else ""

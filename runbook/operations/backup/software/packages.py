@@ -96,20 +96,21 @@ def files_script(paths: Collection[str]) -> str:
 
 
 def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse, Sequence[str]]) -> None:
-    """Add the file of each package, or enter it in `harvest.lacks`. Raises BackupError if the store cannot be written.
+    """Add each package's file: from an earlier backup, an artifact or a host, or else rebuilt; failing that, enter it
+    in `harvest.lacks`. Raises BackupError if the store cannot be written.
 
     holders: the names of the hosts that have each package.
     """
-    left = {package.build: package for package in holders if not harvest.reuse(package.file, package.build)}
+    unsaved = {package.build: package for package in holders if not harvest.reuse(package.file, package.build)}
 
     def add_original(build: str, content: IO[bytes], source: str) -> None:
-        if package := left.get(build):
+        if package := unsaved.get(build):
             chunks = iter(partial(content.read, CHUNK), b"")
             harvest.add(package.file, build, chunks, parse_package, source, rebuilt=package.rebuilt)
-            del left[build]
+            del unsaved[build]
 
     def search(host: str) -> None:
-        if wanted := [package for package in left.values() if host in holders[package][:ASKED]]:
+        if wanted := [package for package in unsaved.values() if host in holders[package][:ASKED]]:
             stream = read_stream(hosts.session(host), originals_script(wanted), "original packages")
             for name, _, content in files_in(stream, host):
                 add_original(name.removeprefix("./"), content, host)
@@ -124,7 +125,7 @@ def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse,
                 try_source("artifacts", partial(add_original, build, file))
     for host in hosts:
         try_source(host.name, search)
-    for package in left.values():
+    for package in unsaved.values():
         _save_rebuilt(harvest, hosts.only(*holders[package][:ASKED]), package)
 
 
@@ -171,6 +172,7 @@ class PackageState:
 
 
 def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: PackageInUse) -> None:
+    """Add a package that is rebuilt on the host with the fewest changed files, or enter it in `harvest.lacks`."""
     states = hosts.examine(partial(PackageState.read, package))
     changes = {host: len(state.changed) for host, state in states.items() if isinstance(state, PackageState)}
     least_changed_first = sorted(states, key=lambda host: changes.get(host, 0))

@@ -40,6 +40,7 @@ class ClusterSoftware:
         )
 
     def _group_hosts_by(self, things: Callable[[HostSoftware], Iterable[T]]) -> dict[T, list[str]]:
+        """Return the names of the hosts by each thing that `things` lists for them, the most common thing first."""
         holders: dict[T, list[str]] = {}
         for name, software in self.hosts.items():
             for thing in things(software):
@@ -97,6 +98,7 @@ class SoftwarePart(Part):
         return f"{text}; cannot examine {first(list(cluster.unread), 3)}" if cluster.unread else text
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Add the hosts' packages, ZooKeeper, images and their index to `writer`. Return the summary with its lacks."""
         cluster, harvest = self._read_cluster_software(), Harvest(writer)
         save_packages(harvest, self.hosts, cluster.packages)
         if cluster.zookeeper:

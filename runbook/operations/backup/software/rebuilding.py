@@ -93,7 +93,7 @@ class Rebuild:
                 self._write_entry(payload, self._encode_path(index), status, len(links[index]), [links[index]])
 
     def _write_file(self, payload: gzip.GzipFile, index: int, size: int, chunks: Iterable[bytes]) -> None:
-        """Write a regular file to the payload, and store its new size and digest. List it if it is an edited text."""
+        """Write a file to the payload, and store its size and digest. Add an edited text to `changed_settings`."""
         status = index + 1, self._modes[index], self._times[index], 0
         rest = iter(chunks)
         start = next(rest, b"")
@@ -120,6 +120,7 @@ class Rebuild:
         return self._hash_content(written(data))
 
     def _hash_content(self, chunks: Iterable[bytes]) -> bytes:
+        """Return the hex digest of a file's content, by the algorithm that the header names (by default MD5)."""
         algorithm, *_ = self._header.numbers(Tag.FILEDIGESTALGO) or [1]
         digest = hashlib.new(_DIGESTS[algorithm], usedforsecurity=False)
         for chunk in chunks:

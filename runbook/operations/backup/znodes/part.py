@@ -91,6 +91,10 @@ class MarathonZnodes(RestorablePart):
             return f"the znodes below {tree.root}"
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Wait until no deployment runs, add the znodes to `writer`, and return the summary. Retry if they change.
+        Raises BackupError if a deployment goes on, or after `ATTEMPTS` tries.
+        """
+
         def steady(znodes: Iterable[SavedZnode]) -> Iterator[SavedZnode]:
             yield from znodes
             if not (outcome := self._check_no_deployment()).holds:
@@ -169,7 +173,9 @@ class MarathonZnodes(RestorablePart):
                 raise BackupError(error.message, "stop all instances of Marathon first") from error
 
     def _list_differences(self, backup: Backup, current: StateSummary | None) -> tuple[Difference, ...]:
-        """Return the row that replaces the znodes; or, if they equal the backup, the rows for leftover start blocks."""
+        """Return the row that replaces the znodes; if they equal the backup, ask the hosts for leftover start
+        blocks.
+        """
         if _is_restored(backup, current):
             return tuple(self._find_start_blocks())
         summary = f"replace {current or 'znodes that cannot be read'} by {backup.manifest.parts[self.name]['text']}"
@@ -192,6 +198,9 @@ class MarathonZnodes(RestorablePart):
         return () if state_is_whole(self.site).holds else (ITEM,)
 
     def plan(self, backup: Backup) -> RestorePlan:
+        """Plan to replace the znodes, behind a gate that lists the tasks that Marathon will then kill; if they are as
+        saved, only to lift leftover start blocks. Raises BackupError or StepFailed if the backup is unusable here.
+        """
         current = self._read_current_state()
         differences = self._list_differences(backup, current)
         if _is_restored(backup, current):
@@ -240,6 +249,7 @@ class MarathonZnodes(RestorablePart):
         return RestorePlan(differences, (request,), (note,))
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        """If the znodes are replaced, return the claims that Marathon is stopped and that ZooKeeper accepts them."""
         if not _replaces_state(plan):
             return ()
         return [
@@ -328,6 +338,9 @@ class MarathonZnodes(RestorablePart):
         ]
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
+        """Block Marathon's start, replace and compare the znodes if planned, and lift the block. Starts nothing. If
+        writing or comparing fails, the block stays.
+        """
         unblockable = self._list_unblockable_hosts()
         hosts = self.hosts.only(*(host.name for host in self.site.having("marathon") if host.name not in unblockable))
         if _replaces_state(plan):
@@ -342,8 +355,8 @@ class MarathonZnodes(RestorablePart):
         _allow_start(hosts)
 
     def _block_start(self, hosts: Hosts) -> None:
-        """Block Marathon's start on `hosts`, and check that it is stopped. On failure, unblock it if its state is
-        whole.
+        """Block Marathon's start on `hosts`, and require it to be stopped. On failure, unblock if its state
+        is whole.
         """
         try:
             hosts.despite_read_only().apply([BlockStartForRestore()], name="block the start of Marathon")
@@ -371,11 +384,11 @@ def _require_framework(state: ClusterState, saved: str | None, current: str | No
     hint = "restore the apps instead, through Marathon's API: runbook restore SITE --directory DIR --only apps"
     if saved in {framework.id for framework in state.completed_frameworks}:
         raise StepFailed(f"Mesos has removed the framework {saved} of the backup, and refuses its id", hint)
-    named = {framework.id for framework in state.frameworks if framework.name == "marathon"}
+    marathon_ids = {framework.id for framework in state.frameworks if framework.name == "marathon"}
     # After a failover the leader has no name for a framework that is stopped, so it may be Marathon.
     unnamed = set(state.unregistered_frameworks)
     unnamed |= {framework.id for framework in state.frameworks if not framework.name}
-    others = {current, *named, *unnamed} - {saved}
+    others = {current, *marathon_ids, *unnamed} - {saved}
     if tasks := [task for task in state.live_tasks if task.framework_id in others]:
         frameworks = ", ".join(sorted({task.framework_id for task in tasks}))
         raise StepFailed(

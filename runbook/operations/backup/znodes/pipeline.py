@@ -126,6 +126,7 @@ class ZnodePipeline:
         return message
 
     def _send(self, data: bytes) -> None:
+        """Send bytes, and store the time, from which the next ping is due. Raises ConnectionLoss."""
         with self._convert_socket_errors():
             self._socket.sendall(data)
         self._sent = time.monotonic()

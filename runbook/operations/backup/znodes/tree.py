@@ -106,7 +106,7 @@ class ZnodeTree:
             raise changed
 
     def write(self, znodes: Iterable[SavedZnode]) -> None:
-        """Create the znodes, which come as from `read`. Of these only the root may exist."""
+        """Create the znodes, which come as from `read`. Only the root may exist; it gets the saved data and ACL."""
         znodes = iter(znodes)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             for root in islice(znodes, 1):
@@ -119,7 +119,7 @@ class ZnodeTree:
             )
 
     def clear(self) -> None:
-        """Delete everything below the root."""
+        """Delete everything below the root, except the children that `left_out` names."""
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             pipeline.ask_all(Sync(self.root))
             paths = [path for path, _, _ in self._walk(pipeline, _fetch_stats, "list") if path]
@@ -170,11 +170,11 @@ class ZnodeTree:
         return None
 
     def _walk(self, pipeline: ZnodePipeline, ask: _Question, verb: str) -> Iterator[tuple[str, ZnodeStat, Any]]:
-        """Yield the path, stat and content of each znode."""
-        left, count = [("", [""])] if pipeline.exists(self.root) else [], 0  # a prefix, and the names after it
-        while left:
+        """Yield the path, stat and content (as `ask` fetches it) of each znode, parents first. Report progress."""
+        pending, count = [("", [""])] if pipeline.exists(self.root) else [], 0  # a prefix, and the names after it
+        while pending:
             room, parents = BATCH, []
-            while batch := list(islice(_pop_paths(left), room)):
+            while batch := list(islice(_pop_paths(pending), room)):
                 answers = ask(pipeline, [self.root + path for path in batch])
                 for path, (stat, content) in zip(batch, answers, strict=True):
                     room -= not stat.ephemeralOwner  # the order must be that of a restored tree, which has none
@@ -183,7 +183,7 @@ class ZnodeTree:
                     yield path, stat, content
             listings = pipeline.ask([GetChildren(self.root + path, None) for path in parents])
             for path, names in zip(parents, listings, strict=True):
-                left.append((f"{path}/", sorted((n for n in names if path or n not in self.left_out), reverse=True)))
+                pending.append((f"{path}/", sorted((n for n in names if path or n not in self.left_out), reverse=True)))
             count += BATCH - room
             emit_progress(f"{verb} {self.root}: {plural(count, 'znode')}")
 
@@ -220,6 +220,7 @@ def _create_missing_path(pipeline: ZnodePipeline, path: str) -> None:
 
 
 def _pop_paths(stack: list[tuple[str, list[str]]]) -> Iterator[str]:
+    """Remove and yield paths from the top of a stack of (prefix, names), until it is empty."""
     while stack:
         prefix, names = stack[-1]
         if names:
@@ -256,6 +257,7 @@ def _build_acl(znode: SavedZnode) -> list[ACL]:
 
 
 def _send_in_batches(pipeline: ZnodePipeline, requests: Iterator[Any]) -> None:
+    """Send the changing requests, `BATCH` at a time, and report progress. Raises kazoo's error for any of them."""
     count = 0
     while answers := pipeline.ask_all(*islice(requests, BATCH)):
         count += len(answers)
