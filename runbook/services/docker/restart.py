@@ -136,7 +136,8 @@ class DockerRestart:
         if daemons := list(running_daemons(self.host)):
             raise StepFailed(
                 f"Docker is neither restarted nor stopped: {'; '.join(map(str, daemons))}",
-                "do it by hand on one host at a time, each only while `runbook status` shows all daemons healthy",
+                "restart or stop Docker by hand on one host at a time, only while `runbook status` shows all "
+                "daemons healthy",
             )
 
     def obstacles(self, given_up: Callable[[str], bool] = lambda entry: False) -> list[str]:
@@ -147,7 +148,10 @@ class DockerRestart:
         self.launch.require_known()
         process = self.launch.process
         if process is None or not self.is_read:
-            raise StepFailed("could not read the command line of Docker", "check the host, then repeat this command")
+            raise StepFailed(
+                "could not read the command line of Docker",
+                "check that Docker runs and that the SSH user can read /proc/PID/cmdline, then repeat this command",
+            )
         if process.unit != QUERY.unit:
             return [f"start beside process {process.pid}, which docker.service did not start"]
         dropped = self._find_dropped_options(given_up)
@@ -174,10 +178,12 @@ class DockerRestart:
             options |= _parse_options(process.arguments)
         if other := options.get("--config-file"):
             message = f"{start.place} starts Docker with --config-file={other}, and the runbook writes {SETTINGS}"
-            raise StepFailed(message, "remove that option, or the `settings` of this host")
+            raise StepFailed(
+                message, "remove that option, or remove the `settings` of docker for this host from the parameters"
+            )
         if twice := [name for name in options if key_of(name) in keys or (name == "--data-root" and "graph" in keys)]:
             message = f"{start.place} gives Docker {twice[0]}, and Docker does not start if {SETTINGS} sets that too"
-            raise StepFailed(message, "remove the option there, or the key from `settings`")
+            raise StepFailed(message, "remove the option there, or remove its key from the `settings` of docker")
 
     def rewriting(self, drop_in: str, change: Change, given_up: Callable[[str], bool]) -> Change:
         """Return `guarded(change)` for a restart before which `drop_in` is rewritten from the unit's current command.

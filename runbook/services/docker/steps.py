@@ -145,7 +145,12 @@ class DockerPackage(Package):
         """Return the package's preconditions, or one that always fails if the plan has the action `refuse`."""
         if "refuse" not in change.actions:
             return super().preconditions(host, change)
-        outcome = CheckOutcome(False, change.summary, hint="check the host, then repeat this command", final=True)
+        outcome = CheckOutcome(
+            False,
+            change.summary,
+            hint="check `systemctl status docker` on the host, then repeat this command",
+            final=True,
+        )
         return (Precondition(f"the settings of Docker on {host} are known", lambda: outcome),)
 
     def script(self, change: Change) -> str:

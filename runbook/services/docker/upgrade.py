@@ -100,7 +100,9 @@ class _UpgradedUnit:
         gets_host_option = self.hop.desired not in _WITHOUT_SOCKET and not self.keeps_command
         if gets_host_option and self.docker.settings.content.get("hosts"):
             message = f"{self.hop}: the new unit has -H, and Docker does not start if {SETTINGS} also sets hosts"
-            raise StepFailed(message, "set ExecStart without -H in a drop-in, then repeat this command")
+            raise StepFailed(
+                message, "set ExecStart without -H in a drop-in of docker.service, then repeat this command"
+            )
 
     def refuse_removed_words(self) -> None:
         """Raise StepFailed if the command or daemon.json has a word that the new version rejects (`_REMOVED`)."""
@@ -111,7 +113,9 @@ class _UpgradedUnit:
             if word in words and self.hop.desired in VersionRange(since):
                 places = f"{self.start.place} or {SETTINGS}"
                 hint = f"use {successor} in {places}; if Docker lacks it, upgrade to a version in between first"
-                raise StepFailed(f"{self.hop}: the new version does not start with `{word}`", hint)
+                raise StepFailed(
+                    f"{self.hop}: the new version does not start with `{word}`, which it has removed", hint
+                )
 
     def refuse_lost_settings(self) -> None:
         """Raise StepFailed if replacing the unit file would lose options or variables that Docker needs."""

@@ -108,7 +108,9 @@ def _refuse_conflicts(docker: DockerRestart, content: dict[str, Any], changed: S
     for pair in refused_pairs("docker", options | content):
         if not set(pair).isdisjoint(changed):
             message = f"Docker would have both {' and '.join(pair)}, and does not start with these values"
-            raise StepFailed(message, "remove one of them; null removes a key from daemon.json")
+            raise StepFailed(
+                message, "remove one of them; to delete a key from daemon.json, set it to null in `settings`"
+            )
 
 
 def _require_keys(host: HostFacts, keys: Sequence[str]) -> None:
@@ -120,5 +122,5 @@ def _require_keys(host: HostFacts, keys: Sequence[str]) -> None:
     known |= _WITHOUT_OPTION
     for key in keys:
         if key not in known:
-            hint = did_you_mean(key, sorted(known)) or "remove it from `settings`"
+            hint = did_you_mean(key, sorted(known)) or "remove the key from the `settings` of docker in the parameters"
             raise StepFailed(f"the installed Docker has no setting {key}, and would not start with it", hint)

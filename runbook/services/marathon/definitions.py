@@ -72,7 +72,8 @@ def app_of(site: Site, name: str) -> App:
     name = name.strip("/")
     if name not in site.apps:
         raise AppInvalid(
-            f"{site.file} declares no app {name}", f"its apps: {', '.join(site.apps) or 'none'}; add it under `apps`"
+            f"{site.file} declares no app {name}",
+            f"add {name} under `apps`, or name a declared app; its apps: {', '.join(site.apps) or 'none'}",
         )
     return {"id": app_id(name), **site.apps[name]}
 

@@ -72,7 +72,7 @@ def _raise_for(reason: str, answer: Answer) -> NoReturn:
             hint = "wait until a deployment ends, or cancel one; --max_running_deployments of Marathon sets the limit"
             raise DeploymentLimit(reason, hint, answer=answer)
         case 404 if content:
-            raise NotFound(reason, "check the name against the list of apps or deployments", answer=answer)
+            raise NotFound(reason, "check the id against the apps and deployments in `runbook board`", answer=answer)
         case 404:
             raise not_marathon(answer)
         case 409 if content and content.get("deployments") == []:
@@ -99,13 +99,20 @@ def _raise_for(reason: str, answer: Answer) -> NoReturn:
         case 503 if _may_have_reached_leader(answer, text):
             raise EndpointTimeout(
                 f"{reason}; the leader may have received the request and carry it out later",
-                "check the app and the deployments before you send it again; check the leader's load",
+                "before you repeat this command, check in `runbook board` whether the change was made, and check the "
+                "load of the leader's host",
                 answer=answer,
             )
         case 503:
-            raise NotReady(reason, "it is starting, recovering or busy: wait, then read its log", answer=answer)
+            raise NotReady(
+                reason,
+                "Marathon is starting, recovering or busy: wait; if this persists, run `journalctl -t marathon` there",
+                answer=answer,
+            )
         case _:
-            raise UnexpectedAnswer(reason, "read the log of Marathon", answer=answer)
+            raise UnexpectedAnswer(
+                reason, "read the log of Marathon on that host: journalctl -t marathon", answer=answer
+            )
 
 
 def _may_have_reached_leader(answer: Answer, text: str) -> bool:

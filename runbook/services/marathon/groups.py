@@ -44,7 +44,10 @@ def update_of(members: Sequence[App], name: str, update: App) -> App:
     Raises NotFound if the app is not among them.
     """
     if all(member["id"] != name for member in members):
-        raise NotFound(f"{name} is no longer in its group", "find out who else changes apps of this Marathon")
+        raise NotFound(
+            f"{name} is no longer in its group: it was deleted during this update",
+            "find out who else changes apps of this Marathon, then repeat this command",
+        )
     superseded = {field for forms in _OLDER_FORMS.items() if not update.keys().isdisjoint(forms) for field in forms}
 
     def updated(app: App) -> App:

@@ -53,7 +53,8 @@ class AdminServer:
             return {}
         if given:
             raise StepFailed(
-                f"the admin server of ZooKeeper is configured for port {port}, which is {port_parameter} on this host",
+                f"the admin server of ZooKeeper is configured for port {port}, which this host needs "
+                f"for {port_parameter}",
                 f"set {ENABLED}=false, or {PORT} to a free port, in {self.conf_dir}/zoo.cfg",
             )
         return {ENABLED: "false"}

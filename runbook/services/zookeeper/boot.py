@@ -97,7 +97,10 @@ class MemberUnit(EditedFile):
         if before and not before.startswith(OWN_UNIT.encode()):
             raise StepFailed(f"{self.path} exists, and the runbook did not write it", _OTHER_WAY)
         if not re.fullmatch(r"[\w.@][\w.@-]*", self.user):  # read on the host, and part of a command in the unit
-            raise StepFailed(f"{self.user!r} cannot be the user of a unit", "set zookeeper.user")
+            raise StepFailed(
+                f"{self.user!r} cannot be the user of a unit: the name has unsafe characters",
+                "set zookeeper.user to a user whose name has only letters, digits and _ . @ -",
+            )
         script = before_start(self.site).replace("$USER", self.user)
         return _UNIT.format(
             own=OWN_UNIT,

@@ -47,11 +47,13 @@ def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER
         ) from error
     except ConnectionError as error:
         raise ConnectionCut(
-            f"{member} closed the connection: {error.strerror}", "read its log (section 1.2)"
+            f"{member} closed the connection: {error.strerror}", "read its log in zookeeper.log_dir"
         ) from error
     except OSError as error:
         message = f"{member} cannot be reached: {error.strerror or error}"
-        raise EndpointUnreachable(message, "check the address and the network").blaming(*name_hosts(address)) from error
+        raise EndpointUnreachable(
+            message, "check the host's address in the parameters, and the route from this machine to it"
+        ).blaming(*name_hosts(address)) from error
     answer = received.decode(errors="replace")
     if "not currently serving requests" in answer:
         raise NotReady(
@@ -61,7 +63,7 @@ def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER
         hint = f"set 4lw.commands.whitelist=srvr,ruok,mntr,{word} in zoo.cfg"
         raise UnexpectedAnswer(f"{member} does not allow `{word}`", hint)
     if not answer:
-        raise ConnectionCut(f"{member} closed the connection without an answer", "read its log (section 1.2)")
+        raise ConnectionCut(f"{member} closed the connection without an answer", "read its log in zookeeper.log_dir")
     return answer
 
 

@@ -202,7 +202,8 @@ class ManagedMember(MemberService):
             places = f"{self.site.zookeeper.conf_dir}/zookeeper-env.sh{unit and ' or in the unit'}"
             raise StepFailed(
                 f"ZooKeeper is not restarted: {unit or 'zkServer.sh'} would lose {', '.join(comparison.lost)}",
-                f"set it in {places} (JVM options: SERVER_JVMFLAGS); or, to drop it, restart this member by hand: "
+                f"to keep these settings, put them in {places} (JVM options go in SERVER_JVMFLAGS). To drop them, "
+                "restart this member by hand: "
                 f"{KEEP_QUORUM}",
             )
         return comparison

@@ -209,12 +209,17 @@ class MemberFiles:
         """
         for change in self.changes(allowed):
             name = posixpath.basename(change.path)
-            accept = "touch zoo.cfg and apply section 1.2" if change.waits else f"rm {started_with()}"
+            accept = "touch zoo.cfg and apply section 1.2" if change.waits else f"run `rm {started_with()}` there"
             hint = (
-                f"undo the change; or, to keep it: {accept}; or ignore the file: zookeeper.allowed_settings: [{name}]"
+                f"undo the change if it is unwanted. To keep it, {accept}. To ignore this file from now on, "
+                f"set zookeeper.allowed_settings: [{name}]"
             )
-            when = "ZooKeeper started, and takes effect at its next start" if change.waits else "the runbook started it"
-            yield Finding(host, "foreign change of a file", f"{change} after {when}", hint)
+            when = (
+                "ZooKeeper started, and takes effect at its next start"
+                if change.waits
+                else "the runbook started ZooKeeper"
+            )
+            yield Finding(host, "a file was changed outside the runbook", f"{change} after {when}", hint)
         if obstacle := self.obstacle():
             yield Finding(host, "ZooKeeper cannot start as its user", *obstacle)
         yield from self._find_unsafe_permissions(host)
@@ -237,7 +242,7 @@ class MemberFiles:
                 yield Finding(name, "any user may write a file", evidence, f"chmod o-w {quote(path)}")
             if file.owner not in owners:
                 evidence = f"{path} belongs to {file.owner}, and ZooKeeper runs as {self.user}"
-                yield Finding(name, "a file has a foreign owner", evidence, shlex.join(["chown", self.user, path]))
+                yield Finding(name, "a file belongs to another user", evidence, shlex.join(["chown", self.user, path]))
 
 
 def _describe_option_changes(earlier: Collection[str], current: Collection[str]) -> str:

@@ -77,4 +77,4 @@ def _find_foreign_files(site: Site, host: HostFacts) -> list[Finding]:
 
 
 def _build_unreadable_finding(host: str, problem: str) -> Finding:
-    return Finding(host, "could not determine the foreign settings", problem, "fix this error on the host")
+    return Finding(host, "could not read ZooKeeper's settings", problem, "fix this error on the host")

@@ -166,7 +166,10 @@ class _Start:
         """Read the member's process and, if `unit` is given, its next start. Raises StepFailed if unknown."""
         launch = _read_launch(member, member.process) if member.process else None
         if launch is None or launch.process is None:
-            raise StepFailed("could not read the command line of ZooKeeper", "check the host, then repeat this command")
+            raise StepFailed(
+                "could not read the command line of ZooKeeper",
+                "check that ZooKeeper runs and that the SSH user can read /proc/PID/cmdline, then repeat this command",
+            )
         return cls(member, launch, launch.process, launch.next_start if unit else None)
 
     def lacks_identity(self, same_starter: bool) -> list[str]:

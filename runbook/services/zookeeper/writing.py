@@ -176,7 +176,7 @@ class Settings(EditedFile):
             raise StepFailed(
                 f"{self.path} has {beside} beside dynamicConfigFile={file}: from 3.5 on ZooKeeper does not "
                 "start with both",
-                f"remove {beside} from it; or, if ZooKeeper is 3.4, remove dynamicConfigFile",
+                f"remove {beside} from zoo.cfg; or, if ZooKeeper is 3.4, remove dynamicConfigFile",
             )
         if dynamic is None:
             raise StepFailed(
@@ -292,7 +292,10 @@ class DeclaredKeys:
         """Raise StepFailed for a key that is given a value, and that no version of ZooKeeper reads."""
         for key, value in self.values.items():
             if value is not None and versions_with(key) is None:
-                hint = did_you_mean(key, " ".join(KEYS_SINCE.values()).split()) or "remove it from `settings`"
+                hint = (
+                    did_you_mean(key, " ".join(KEYS_SINCE.values()).split())
+                    or "remove the key from the `settings` of zookeeper in the parameters"
+                )
                 raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
 
     def _require_version(self, keys: list[str], host: HostFacts, has_run: bool) -> None:
@@ -305,7 +308,7 @@ class DeclaredKeys:
             version = zookeeper_jar_version(host, zookeeper.home) or zookeeper.version
             if version and version not in versions:
                 message = f"ZooKeeper {version} has no setting {key}, and would ignore it: it needs {versions}"
-                raise StepFailed(message, "remove it from `settings`")
+                raise StepFailed(message, "remove the key from the `settings` of zookeeper in the parameters")
             if not version and has_run:
                 message = f"{key} needs ZooKeeper {versions}, and no jar in {zookeeper.home} shows the version"
                 raise StepFailed(message, "set zookeeper.version")

@@ -35,7 +35,7 @@ CHAINS_GONE = KnownCause(
 NO_NAT = KnownCause(
     "docker.no-nat",
     "containers reach no other host: their addresses have no NAT",
-    hint="let Docker write its rules: remove `iptables: false` from its settings if that is set, and restart it. "
+    hint="remove `iptables: false` from Docker's settings if it is there, and restart Docker to get its rules. "
     f"{RESTART_HARM}. Or add a MASQUERADE rule of your own. If the containers' addresses are routed, or nftables "
     "translates them, set `ip-masq: false`",
     on_host="iptables -t nat -S POSTROUTING",

@@ -375,7 +375,8 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         record_start(client.scale(self.name, self.app["instances"], force=self._may_force(client)))
         if not poll(has_shrunk, seconds=self.deadline, interval=INTERVAL):
             raise ApplyFailed(
-                f"{self.name}: scaling down did not end within {self.deadline:.0f} s", "repeat this command"
+                f"{self.name}: scaling down did not end within {self.deadline:.0f} s",
+                "look for tasks that do not end in `runbook board`, then repeat this command",
             )
 
 

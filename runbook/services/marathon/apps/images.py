@@ -39,7 +39,11 @@ def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Chan
     mysql = images.image_step(site, site.mysql.image) if site.mysql.image in site.images else None
     if mysql and mysql.irreplaceable and familiar(with_tag(mysql.tag)) in tags:
         hint = "save MySQL's image in an archive of its own, under a tag that begins with its version"
-        raise StepFailed(f"the archive also replaces the image {mysql.tag}: {mysql.irreplaceable}", hint)
+        raise StepFailed(
+            f"the archive also replaces the image {mysql.tag}: at its next restart, MySQL would open its data with the "
+            "new image, which may be another version of MySQL",
+            hint,
+        )
     if not site.having("marathon"):
         return change
     replacement = f"another image gets the tag {', '.join(sorted(tags))}"

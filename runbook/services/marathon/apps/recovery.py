@@ -86,9 +86,13 @@ class CrashDrill:
             return None
         task = max(running, key=lambda task: (str(task["startedAt"]), task["id"]))
         if not app.get("cmd") or docker_of(app):
-            raise StepFailed(f"{app['id']} runs in a container", "choose an app that runs a command on its host")
+            raise StepFailed(
+                f"{app['id']} runs in a container", "for the crash drill, choose an app without a container"
+            )
         if task["host"] not in names:
-            raise StepFailed(f"{task['id']} runs on {task['host']}, which is not in the parameters", "add that host")
+            raise StepFailed(
+                f"{task['id']} runs on {task['host']}, which is not in the parameters", "add it to `hosts`"
+            )
         return cls(app, task, names)
 
     @property
@@ -124,7 +128,10 @@ class CrashDrill:
         pid = facts(output.stdout).get("killed") if output.ok else None
         if pid is None:
             reason = output.stderr.strip() or "no process has the task's id and the app's command"
-            raise StepFailed(f"{self.host}: {self.task['id']} not found: {reason}", "check the app's tasks and retry")
+            raise StepFailed(
+                f"{self.host}: {self.task['id']} not found: {reason}",
+                "check in `runbook board` that the app has a running task, then repeat this command",
+            )
         test.confirm()
         return int(pid)
 

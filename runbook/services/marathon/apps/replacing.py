@@ -62,7 +62,9 @@ def require_replaceable(app: App) -> None:
     """Raise StepFailed if a deployment of `app` also changes others: cancelling it would leave them half changed."""
     for deployment in app["deployments"]:
         if lock := _describe_shared_lock(deployment, app):
-            raise StepFailed(lock, "wait until it ends, or roll it back in `runbook board`; then repeat this command")
+            raise StepFailed(
+                lock, "wait until that deployment ends, or roll it back in `runbook board`; then repeat this command"
+            )
 
 
 def _describe_shared_lock(deployment: Mapping[str, Any], app: App) -> str | None:

@@ -121,7 +121,7 @@ class DataWriters:
                 writers = list(_list_writers(self._listing or fresh))
         except ServiceError as error:
             raise StepFailed(
-                f"could not list the other apps that may use its data: {error.message}",
+                f"could not list the other apps that may use this app's data: {error.message}",
                 error.hint or "repeat this command",
             ) from error
         for app in map(MarathonApp.of, self._planned):

@@ -23,7 +23,7 @@ from runbook.services.mesos.model import ClusterState
 STRANDED = KnownCause(
     "app.tasks-stranded",
     "Marathon counts tasks that may be dead",
-    hint="start that slave if its host runs; otherwise these apps lack instances until the tasks are replaced",
+    hint="if {host} is up, start its slave; otherwise these apps lack instances until the tasks are replaced",
     source="recorded from Mesos 0.28.0: leader-host-lost.log",
     kind=Kind.EFFECT,
 )

@@ -319,10 +319,10 @@ class Instances:
             hosts_by_leader.setdefault(view.leader, []).append(name)
         evidence = "; ".join(f"{leader} according to {', '.join(names)}" for leader, names in hosts_by_leader.items())
         if len(hosts_by_leader) > 1:
-            hint = "wait 10 s for an election; then check ZooKeeper"
+            hint = "wait 10 s for an election; if they still differ, check ZooKeeper's quorum with `runbook status`"
             yield Finding("", "the instances name different leaders", evidence, hint)
         elif self.elected is not None and self.elected not in hosts_by_leader:
-            hint = "wait 10 s; then restart the instance that ZooKeeper names"
+            hint = "wait 10 s; if they still differ, restart Marathon on the host that ZooKeeper names as the leader"
             evidence = f"{self.elected} according to ZooKeeper; {evidence}"
             yield Finding("", "ZooKeeper and the instances name different leaders", evidence, hint)
         for name, view in self.answering.items():
@@ -339,10 +339,15 @@ class Instances:
             znodes.setdefault(member.address, []).append(member.znode)
         for name, view in self.views.items():
             if view.problem is not None:
-                yield Finding(name, "does not answer", view.problem, "check that it runs, and read its log")
+                yield Finding(
+                    name,
+                    "does not answer",
+                    view.problem,
+                    "check that Marathon runs there, and read its log: journalctl -t marathon",
+                )
             elif view.address not in znodes:
                 evidence = f"no member of {self.path} has the address {view.address}"
-                hint = f"correct {hostname} there"
+                hint = f"on {name}, set {hostname} to the host's address in the parameters"
                 yield Finding(name, "does not take part in the election", evidence, hint)
         for address, names in znodes.items():
             if len(names) > 1:
@@ -473,7 +478,7 @@ class MarathonFramework:
             "set LIBPROCESS_IP in /etc/default/marathon on the leader's host to an address that the masters reach"
         )
         for setting in self.settings:
-            hint = "run section 4.2 again, which restarts the instance; if it was started by hand, find it with `ps`"
+            hint = "apply section 4.2, which restarts the leader; if it was started by hand, find its process with `ps`"
             yield Finding("", "a setting of the leader differs from the parameters", setting, hint)
         entry, standing = self.state.framework(self.id), FrameworkStanding.of(self.id, self.state)
         if self.id is None:

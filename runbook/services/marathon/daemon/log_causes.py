@@ -45,7 +45,7 @@ OF_MARATHON = (
     KnownCause(
         "marathon.no-master",
         "no file or variable that this package of Marathon reads has the address of the masters",
-        hint="check that marathon.version is the installed one; chapter 4 sets the flag",
+        hint="check that marathon.version is the installed version, then apply chapter 4, which sets --master",
         command=apply(4),
         source="scallop; bin/marathon-framework",
         pattern=re.compile(r"Required option 'master' not found"),
@@ -63,7 +63,8 @@ OF_MARATHON = (
     KnownCause(
         "marathon.znode-refused",
         "a znode of Marathon (group:root, or a deployment) exceeds ZooKeeper's limit of about 1 MB",
-        hint="keep it below 400 KB: fewer apps and labels, shorter commands, --zk_max_versions of 3, zk_compression",
+        hint="keep each znode below 400 KB: use fewer apps and labels and shorter commands, and set Marathon's flags "
+        "zk_max_versions to 3 and zk_compression to true",
         command="runbook operate cluster_check SITE --mode verify",
         source="ZooKeeper's Administrator's Guide, jute.maxbuffer",
         pattern=re.compile(
@@ -85,7 +86,7 @@ OF_MARATHON = (
     KnownCause(
         "marathon.zk-url-invalid",
         "Marathon's flag zk has an address without a port, or no path",
-        hint="chapter 4 writes zk://HOST:PORT,HOST:PORT/PATH",
+        hint="apply chapter 4, which writes the flag as zk://HOST:PORT,HOST:PORT/PATH",
         command=apply(4),
         source="the log of Marathon 1.1.1",
         pattern=re.compile(
@@ -104,7 +105,8 @@ OF_MARATHON = (
     KnownCause(
         "marathon.framework-id-missing",
         "Marathon has instances in its state, but the znode with its framework id is gone",
-        hint="store the id that Mesos lists for Marathon with its storage tool ('Framework ID' of its documentation)",
+        hint="look up Marathon's framework id in Mesos, and write it back with Marathon's storage tool; see "
+        "'Framework ID' in Marathon's documentation",
         on_host=LOG,
         source="Marathon 1.8.222, 'Framework ID' of its documentation",
         pattern=re.compile(r"Refusing to create a new Framework ID"),
@@ -112,7 +114,7 @@ OF_MARATHON = (
     KnownCause(
         "marathon.state-too-new",
         "a later version of Marathon has written the state in ZooKeeper",
-        hint="install that version again; an earlier one needs a backup of the state from before the upgrade",
+        hint="install the later version again; to keep this one, restore a backup of the state from before the upgrade",
         on_host=LOG,
         source="Marathon 1.8.222, Migration.scala",
         pattern=re.compile(r"Migration from .* is not supported as it is newer"),
@@ -120,7 +122,7 @@ OF_MARATHON = (
     KnownCause(
         "marathon.state-too-old",
         "the state in ZooKeeper is too old for this version of Marathon",
-        hint="install the previous version again, and upgrade through the version that the line names",
+        hint="install the previous version again, and upgrade through the version that the log line names",
         on_host=LOG,
         source="Marathon 1.1.1 and 1.8.222, Migration.scala",
         pattern=re.compile(r"Migration from versions < .* not supported"),
@@ -128,7 +130,8 @@ OF_MARATHON = (
     KnownCause(
         "marathon.migration-unfinished",
         "a migration of the state is running, or was interrupted and has left it half changed",
-        hint="if no instance migrates, restore the backup of the state; removing the znode alone keeps the damage",
+        hint="if no instance is still migrating, restore the backup of the state; removing only the znode that marks "
+        "the migration leaves the state half changed",
         on_host=LOG,
         source="Marathon 1.8.222, ZkPersistenceStore.scala",
         pattern=re.compile(r"Migration is already in progress"),

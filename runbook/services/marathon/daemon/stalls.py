@@ -93,7 +93,7 @@ def _read_logged_events(host: HostFacts) -> list[str]:
     """Return the events in the newest log that has any, on a host without a journal. Each start adds one."""
     files = sorted(host.existing(map(PathStatus, _LOGS)), key=lambda file: file.modified, reverse=True)
     if not files:
-        raise FactUnknown("syslog", f"the host has no journal, and none of {', '.join(_LOGS)}")
+        raise FactUnknown("syslog", f"the host has neither a journal nor any of these logs: {', '.join(_LOGS)}")
     for log in host.existing(MatchingLines(file.path, (_ANY_EVENT,)) for file in files):
         if log.lines:
             return re.findall(_ANY_EVENT, "\n".join(log.lines))

@@ -240,7 +240,7 @@ class MarathonService(ConfiguredDaemon):
             return {}
         raise StepFailed(
             f"marathon has stalled, but a restart would also change its {', '.join(differences.keys() - {'election'})}",
-            "review that in a plan of chapter 4, and apply it or run `systemctl restart marathon` there",
+            "review that change in a plan of chapter 4; then apply the plan, or run `systemctl restart marathon` there",
         )
 
     @property

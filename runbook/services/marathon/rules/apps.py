@@ -45,7 +45,7 @@ SANDBOXES = 5
 INCOMPLETE = KnownCause(
     "app.incomplete",
     "the app lacks healthy instances",
-    hint="wait if it is being deployed; the board shows its tasks and their output",
+    hint="if it is being deployed, wait; otherwise read its tasks and their output in `runbook board`",
     command=task_failures.BOARD,
     source="the counts of Marathon's API",
     kind=Kind.SYMPTOM,
@@ -67,7 +67,7 @@ SCALED_DOWN = KnownCause(
 ENDLESS = KnownCause(
     "app.deployment-endless",
     "a deployment does not end",
-    hint="repair what keeps its apps from becoming healthy, or roll it back on the board",
+    hint="repair what keeps its apps from becoming healthy, or roll the deployment back in `runbook board`",
     command=task_failures.BOARD,
     source="nicgrayson/terraform-provider-marathon#34",
     kind=Kind.SYMPTOM,

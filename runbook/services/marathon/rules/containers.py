@@ -34,7 +34,7 @@ ORPHAN = KnownCause(
 NO_CONTAINER = KnownCause(
     "app.container-gone",
     "Marathon counts a task whose container does not run",
-    hint="kill the task {task} on the board, so that Marathon replaces it",
+    hint="kill the task {task} in `runbook board`, so that Marathon replaces it",
     command=BOARD,
     source="the running containers of the host, compared with Marathon's tasks",
     kind=Kind.EFFECT,

@@ -59,14 +59,14 @@ DISCONNECTED = KnownCause(
 WRONG_NAME = KnownCause(
     "marathon.hostname-wrong",
     "Marathon announces a name at which the other instances cannot reach it",
-    hint="chapter 4 gives each such instance its address in the parameters, and restarts it; tasks keep running",
+    hint="apply chapter 4: it sets --hostname to the host's address, and restarts Marathon; tasks keep running",
     command=ApplyCommand(4),
     source="d2iq-archive/marathon#1540",
 )
 STALLED = KnownCause(
     "marathon.stalled",
     "a stalled standby blocks Marathon's election",
-    hint="chapter 4 restarts it; tasks keep running",
+    hint="apply chapter 4, which restarts the standby; tasks keep running",
     command=apply(4),
     source="recorded from Marathon 1.1.1",
 )

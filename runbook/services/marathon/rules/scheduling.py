@@ -47,7 +47,7 @@ CROWDED_OUT = KnownCause(
 REPEATED = KnownCause(
     "app.fails-repeatedly",
     "an app fails again and again",
-    hint="read the output of its last task on the board, then correct the app or suspend it",
+    hint="read the output of its last task in `runbook board`, then correct the app or suspend it",
     command=BOARD,
     source="d2iq-archive/marathon#2790",
     kind=Kind.RISK,

@@ -40,7 +40,7 @@ EXPIRES = KnownCause(
 UNREADABLE = KnownCause(
     "certificate.unreadable",
     "a certificate cannot be read",
-    hint="chapter 7 writes it again",
+    hint="apply chapter 7, which writes the certificate again",
     command=_CHAPTER_7,
     source="the content of the certificate's file",
 )

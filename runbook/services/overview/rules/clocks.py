@@ -26,7 +26,7 @@ CLOCK_WRONG = KnownCause(
 REBOOTED = KnownCause(
     "host.rebooted",
     "the host was rebooted since the last check",
-    hint="find out why; `runbook operate collect SITE` gathers the logs of that time",
+    hint="find out why it rebooted; `runbook operate collect SITE` gathers the logs of that time",
     on_host="last -x | head",
     source="random(4), boot_id",
     kind=Kind.RISK,

@@ -80,8 +80,8 @@ HANGS = KnownCause(
 NOT_MOUNTED = KnownCause(
     "host.not-mounted",
     "a filesystem is not mounted, so its data seem to be gone",
-    hint="stop what uses {mount}, move aside what was written there meanwhile, mount it, and start that again. "
-    "A mount hides those files, and what still runs keeps writing to them",
+    hint="stop the services that use {mount}, move aside what they wrote there meanwhile, mount it, and start them. "
+    "Otherwise the mount hides those files, and the services keep writing to them",
     on_host="cat /etc/fstab; lsblk -f; ls -la {mount}",
     source="fstab(5), nofail",
 )

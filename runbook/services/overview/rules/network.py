@@ -26,8 +26,8 @@ NAME_UNRESOLVED = KnownCause(
 NAME_IS_LOOPBACK = KnownCause(
     "host.name-is-loopback",
     "the host's name resolves to a loopback address, which a daemon without an address of its own announces",
-    hint="in /etc/hosts, map {name} to {address} only; a daemon that has announced the loopback needs a restart by its "
-    "chapter",
+    hint="in /etc/hosts, map {name} to {address} only; if a daemon has already announced the loopback address, "
+    "restart it with its chapter",
     on_host="grep -n -F {name} /etc/hosts",
     source="d2iq-archive/marathon#2273; Mesos 0.28.0, src/sched/sched.cpp",
     kind=Kind.RISK,

@@ -62,8 +62,8 @@ _NUMBER = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:0x)?[0-9
 NEW_ERRORS = KnownCause(
     "daemon.new-errors",
     "a running server has logged new errors",
-    hint="read the log of {program} around these lines, and repair what still fails; tomorrow's check reports only "
-    "other errors",
+    hint="read the log of {program} around these lines, and repair what still fails; the next check does not report "
+    "these errors again",
     source="the levels in the logs of Docker, ZooKeeper, Mesos and Marathon",
     kind=Kind.RISK,
     severity=Severity.NOTE,

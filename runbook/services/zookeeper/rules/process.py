@@ -29,7 +29,7 @@ PID_REUSED = KnownCause(
 PID_UNNAMED = KnownCause(
     "zookeeper.pid-unnamed",
     "the pid file does not name the running ZooKeeper",
-    hint="write the id of its process to {path}",
+    hint="write ZooKeeper's process id to {path}",
     on_host="echo {pid} > {path}",
     source=_SOURCE,
     kind=Kind.RISK,

@@ -30,7 +30,7 @@ NO_QUORUM = KnownCause(
 SEVERAL_LEADERS = KnownCause(
     "zookeeper.several-leaders",
     "several members lead, so their data diverge",
-    hint="compare the server lines of all members; copy each one's version-2 before you restart any",
+    hint="compare the lines server.N in every zoo.cfg; back up each member's data before you restart any",
     command=_VERIFY,
     source="the modes that the members report",
     kind=Kind.EFFECT,
@@ -39,7 +39,7 @@ SEVERAL_LEADERS = KnownCause(
 STANDALONE = KnownCause(
     "zookeeper.standalone",
     "the member runs standalone, so its clients do not see the ensemble's data",
-    hint="it was started without server lines: let chapter 1 restart it as a member",
+    hint="it was started without the lines server.N in zoo.cfg: apply chapter 1, which restarts it as a member",
     command=ApplyCommand(1, "{host}"),
     source="ZooKeeper 3.4.6, QuorumPeerMain.java",
     kind=Kind.EFFECT,

@@ -303,7 +303,7 @@ def test_the_admin_server_leaves_its_port_to_marathon() -> None:
     assert with_jetty().write(ENV, 'JVMFLAGS="-Dzookeeper.admin.enableServer=false"').plan(step) is None
     assert with_jetty("admin.serverPort=9090\n").plan(step) is None
     assert with_jetty().plan(zoo_cfg_beside("")) is None
-    with pytest.raises(StepFailed, match=r"port 8080, which is marathon\.http_port"):
+    with pytest.raises(StepFailed, match=r"port 8080, which this host needs for marathon\.http_port"):
         with_jetty("admin.enableServer=true\n").plan(step)
     assert foreign_settings(ZooCfg("admin.enableServer=false\n"), (), {}) == {}
 
@@ -320,7 +320,7 @@ def test_a_changed_heap_is_named_even_after_a_restart_by_hand() -> None:
     host = running_member().write(ENV, "JVMFLAGS='-Xmx64m -Xss1m'", STARTED - 10)
     assert evidence(host) == [], "the runbook has never started it"
     host.write(started_with(), f"started_with=a 1000 ,-Xmx256m,-Xss1m, {ENV}\n")
-    assert evidence(host) == [f"{ENV} was changed (was -Xmx256m, now -Xmx64m) after the runbook started it"]
+    assert evidence(host) == [f"{ENV} was changed (was -Xmx256m, now -Xmx64m) after the runbook started ZooKeeper"]
     assert evidence(host, "*.sh") == []
     host.write(ENV, "a", STARTED + 100).write(started_with(), f"started_with={sha256(b'a')} 1000 , {ENV}\n")
     assert evidence(host) == [], "it was only touched"
@@ -345,7 +345,7 @@ def test_options_are_noted_and_shown_but_no_passwords(host: LocalHost, tmp_path:
     assert (f" ,-Xmx2g, {java_env}" in noted, "hunter2" in noted) == (True, False)
     assert evidence(host, parameters=parameters) == [f"{tmp_path}/logs has mode 777"]
     java_env.write_text('# -Xmx1m\nJVMFLAGS="-Xmx3g -Dzookeeper.ssl.keyStore.password=hunter3"\n')
-    changed = f"{java_env} was changed (was -Xmx2g, now -Xmx3g) after the runbook started it"
+    changed = f"{java_env} was changed (was -Xmx2g, now -Xmx3g) after the runbook started ZooKeeper"
     assert evidence(host, parameters=parameters)[0] == changed
 
 
