@@ -79,7 +79,7 @@ def _adopt_directories(draft: Draft) -> Section:
     on_host = [host for host in draft.having("zookeeper") if host not in in_container]
     if homeless := [host for host in on_host if not (paths[host]["home"] or members[host].problem)]:
         evidence = "bin/zkServer.sh was not found"
-        hint = "set zookeeper.home, then remove `read_only` of the host"
+        hint = "set zookeeper.home to the directory that has bin/zkServer.sh, then remove the host's `read_only`"
         draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
     for host in homeless:
         draft.mark_read_only(host, "ZooKeeper: bin/zkServer.sh was not found")

@@ -103,7 +103,14 @@ def _adopt_resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Sectio
                 name: show(value) for name, value in parse_attributes(daemon.flag("attributes")).items()
             }
         except ValueError as error:
-            draft.findings.append(Finding(host, "invalid resources or attributes", str(error), "correct the flag"))
+            draft.findings.append(
+                Finding(
+                    host,
+                    "invalid resources or attributes",
+                    str(error),
+                    "correct the slave's --resources or --attributes on that host",
+                )
+            )
             continue
         offers[host] = offered
     shared, own = _split_offers(draft, offers)

@@ -124,7 +124,8 @@ class NightlyOptions:
                 files.contents[path] = f"{value}\n"
             elif stored != value:
                 raise RunbookError(
-                    f"{path}: differs from the current {name}", "move this file away, then repeat this command"
+                    f"{path}: has another secret than the current {name}",
+                    "move this file away, then repeat this command",
                 )
             parent[key] = f"file:./{directory.name}/{path.name}"
             draft.notes.pop(place, None)
@@ -182,4 +183,4 @@ def _require_storable(value: str) -> None:
     register(value)
     if value != value.strip() or not value.isprintable():
         message = "the secret has an invisible character, or a blank at one end"
-        raise SecretError(message, "keep it in its variable, or change it")
+        raise SecretError(message, "keep its reference in the parameters, which needs no file; or change the secret")

@@ -25,7 +25,9 @@ def mismatches(discovery: Discovery, hosts: Sequence[ClusterHost]) -> Iterator[F
     masters = sum("mesos_master" in host.roles for host in hosts)
     for host in hosts:
         for role, cause in host.omitted.items():
-            hint = "add the role by hand if you can: without it, a rollout assumes that this service must not run there"
+            hint = (
+                "add the role in `hosts` if you can: without it, a rollout assumes that this service must not run there"
+            )
             yield Finding(host.name, "a service is not in the parameters", f"{role}: {cause}", hint)
         if host.survey:
             yield from _compare_roles(discovery, host, host.survey)
@@ -47,7 +49,9 @@ def _compare_roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) 
         problem = survey.member.problem if role == "zookeeper" else survey.daemon(UNITS[role]).problem
         if role in listed and not (survey.runs(role) or answers or problem):
             evidence = f"it is among {title}, but no such daemon was found running on it"
-            yield Finding(host.name, _DIFFERS, evidence, f"start the daemon, or remove the host's role {role}")
+            yield Finding(
+                host.name, _DIFFERS, evidence, f"start the daemon, or remove the host's role {role} in `hosts`"
+            )
         elif role in discovery.asked and role not in listed and survey.runs(role):
             evidence = f"it runs {UNITS.get(role, role)}, but is not among {title}"
             hint = f"see the daemon's log; give the host the role {role} only if the daemon belongs to this cluster"
@@ -60,7 +64,7 @@ def _compare_address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]
     for unit, daemon in survey.daemons.items():
         if own and daemon.running and (ip := daemon.flag("ip")) in survey.machine.addresses and ip != own:
             evidence = f"{unit} listens on {ip}, but the host's address is {host.address}"
-            hint = f"make SSH to {ip} work (route, known_hosts), and use that address"
+            hint = f"make SSH to {ip} work (route, known_hosts), and write it as the host's `address` in the parameters"
             yield Finding(host.name, "a daemon uses another interface", evidence, hint)
 
 
@@ -69,7 +73,10 @@ def _compare_quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iter
     quorum, majority = survey.daemon(MASTER).flag("quorum"), masters // 2 + 1
     if survey.runs("mesos_master") and quorum not in (None, str(majority)):
         evidence = f"its quorum is {quorum}, and the majority of the masters found is {majority} of {masters}"
-        hint = "if a master is stopped, add its host and role; no master is restarted until the quorum is that majority"
+        hint = (
+            "if a stopped master is missing, add it to `hosts` with the role mesos_master; otherwise correct the "
+            "masters' --quorum. No master is restarted until the quorum is that majority"
+        )
         yield Finding(host.name, "the quorum does not fit the masters", evidence, hint)
 
 
@@ -78,5 +85,5 @@ def _compare_zookeeper_urls(discovery: Discovery, host: ClusterHost, survey: Hos
     for name in survey.clients_of:
         if not any(map(discovery.is_member, survey.meanings(name))):
             evidence = f"its URL of ZooKeeper has {name}, which is not among {_LISTS['zookeeper']}"
-            hint = "check whether that is a proxy or a former member"
+            hint = "if that host is a former member, and not a proxy for ZooKeeper, remove it from the daemons' URL"
             yield Finding(host.name, _DIFFERS, evidence, hint, Severity.WARNING)

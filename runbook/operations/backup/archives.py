@@ -45,13 +45,15 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
                 path = PurePosixPath(member.name)
                 through_link = bool(links) and not links.isdisjoint((path, *path.parents))
                 if path.is_absolute() or ".." in path.parts or member.islnk() or through_link:
-                    raise BackupError(f"{name}: {member.name!r} may lead out of its directory", "use another backup")
+                    raise BackupError(
+                        f"{name}: {member.name!r} could be unpacked outside its directory", "use another backup"
+                    )
                 if member.issym():
                     links.add(path)
                 yield path, member, _read_content(archive, member, name) if member.isreg() else None
             while rest := cast("io.RawIOBase", archive.fileobj).read(_PIECE):  # a source reports its failure at its end
                 if rest.strip(b"\0"):
-                    raise tarfile.ReadError("data follows its end")
+                    raise tarfile.ReadError("there is more data after its end marker")
     except tarfile.TarError as error:
         raise BackupError(f"{name}: not a whole tar archive: {error}", "use another backup") from error
 

@@ -315,7 +315,9 @@ class ConfigurationPart(RestorablePart):
 
     def _select_hosts(self) -> list[HostParameters]:
         if unknown := set(self.selection.hosts) - {host.name for host in self.site.hosts}:
-            raise BackupError(f"the site has no host {min(unknown)}", "use the names of the parameter file")
+            raise BackupError(
+                f"the site has no host {min(unknown)}", "give --hosts names from `hosts` in the parameters"
+            )
         return [host for host in self.hosts if not self.selection.hosts or host.name in self.selection.hosts]
 
     def _select_saved_hosts(self, backup: Backup) -> list[HostParameters]:

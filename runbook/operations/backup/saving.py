@@ -342,7 +342,9 @@ class ProveBackup(Operation):
         outcomes = self._find_damaged_parts()
         outcomes |= {kind.name: self._prove_part(kind) for kind in kinds if kind.name not in outcomes}
         if not outcomes:
-            raise BackupError(f"backup {backup.id} has no part that a scratch server can load", "name another one")
+            raise BackupError(
+                f"backup {backup.id} has no part that a scratch server can load", "name another one with --backup"
+            )
         results = {name: self._record_proof(name, outcome) for name, outcome in outcomes.items()}
         try:
             keep_proofs(backup, self.directory.name, results)

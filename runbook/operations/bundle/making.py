@@ -99,7 +99,9 @@ def make(
 
 def _refuse_unsigned(reason: str) -> None:
     cause = reason.partition("\n")[0].removeprefix("the record is not signed: ")
-    raise BackupError(f"the bundle cannot be signed: {cause}", "correct the settings for signing")
+    raise BackupError(
+        f"the bundle cannot be signed: {cause}", "correct the signing key, which --sign or RUNBOOK_SIGN can name"
+    )
 
 
 def _read_verified(member: Member) -> Iterator[bytes]:

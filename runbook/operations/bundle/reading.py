@@ -123,7 +123,10 @@ class SoftwareBundle:
         has_list = LIST in present and STATEMENT in present
         unpacked = SoftwareBundle.open(target).contents.files if replaced and has_list else {}
         if edited := [name for name in replaced if name not in unpacked or unpacked[name].sha256 != present[name]]:
-            raise BackupError(f"{paths[min(edited)]} would be replaced", "move it away, or choose another directory")
+            raise BackupError(
+                f"{paths[min(edited)]} would be replaced, but is not as an earlier bundle wrote it",
+                "move it away, or choose another directory",
+            )
         try:
             target.mkdir(0o700, parents=True, exist_ok=True)
             with closing(self.files()) as members:

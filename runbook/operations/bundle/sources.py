@@ -109,7 +109,10 @@ def locked_wheels(scratch: Path) -> Path:
     _run_program(*pip, "download", "--only-binary=:all:", "-c", str(pins), "-d", str(directory), wanted, hint=hint)
     others = sorted(set(directory.iterdir()) - {own})
     if unknown := [path.name for path in others if f"--hash=sha256:{file_sha256(path)}" not in locked]:
-        raise BackupError(f"{lock} does not have the SHA-256 of {first(unknown, 5)}", "check pip's index and the lock")
+        raise BackupError(
+            f"the SHA-256 of {first(unknown, 5)} matches no hash in {lock}",
+            "check that pip's index serves the original wheels, and that the lock has their hashes",
+        )
     shutil.copy(lock, directory)
     return directory
 

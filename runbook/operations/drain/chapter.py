@@ -102,7 +102,9 @@ class SlaveOperation(Operation):
                     raised := apps & _find_surpluses(self._read_original_sizes(other), forecast, other).keys()
                 ):
                     message = f"the unfinished drain of {other.name} has left {', '.join(sorted(raised))} scaled up"
-                    raise CheckFailed(message, f"first drain {other.name} again, or return it")
+                    raise CheckFailed(
+                        message, f"first drain {other.name} again, or undo its drain with the operation return_slaves"
+                    )
 
     def _list_planned_before(self, host: HostParameters) -> tuple[str, ...]:
         """Return the hosts that an apply would have drained before `host`; none in apply mode."""

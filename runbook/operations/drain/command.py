@@ -51,7 +51,10 @@ def command_lock(site: Site, host: HostParameters) -> Iterator[int]:
     try:
         file = os.fdopen(os.open(path, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644), "rb")
     except OSError as error:
-        raise RecordError(f"{path}: cannot open the file: {error.strerror}", "remove it if no command runs") from error
+        raise RecordError(
+            f"{path}: cannot open the file: {error.strerror}",
+            "remove this lock file, unless a maintenance command still runs",
+        ) from error
     with file:
         with suppress(PermissionError):  # another operator's file
             os.fchmod(file.fileno(), 0o644)  # whatever the umask is, the next operator must be able to open it

@@ -31,7 +31,7 @@ def survive_restart(hosts: Hosts, host: HostParameters, roles: Collection[str]) 
             except StepFailed as error:
                 return CheckOutcome(False, error.message, hint=error.hint, final=True)
             if lost:
-                hint = "add them to the files from which it starts, or restart it with its chapter first"
+                hint = "add these settings to the daemon's start files, or first restart it with its chapter"
                 return CheckOutcome(False, f"{source.unit} would lose {', '.join(lost)}", hint=hint, final=True)
         return CheckOutcome(True, "the next start has all settings that are in force")
 

@@ -120,7 +120,10 @@ def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
     for name, programs in unfreezable.items():
         if isinstance(programs, Unknown):
             if not programs.unreachable:  # the drill's own steps report a host that does not answer
-                raise StepFailed(f"{name}: could not determine how its daemons run: {programs}", "check the host")
+                raise StepFailed(
+                    f"{name}: could not determine how its daemons run: {programs}",
+                    "check that the SSH user can read /proc and run `systemctl show`, then repeat this command",
+                )
         elif programs:
             raise StepFailed(f"{name}: {', '.join(programs)} runs outside its unit, so no drill can freeze it", hint)
 

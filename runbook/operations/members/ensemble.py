@@ -151,8 +151,9 @@ class EnsembleOperation(Operation):
             if self._has_member_list(config, members):
                 return position
         raise StepFailed(
-            f"{host}: zoo.cfg lists {', '.join(config.servers.values()) or 'no member'}; this matches neither file",
-            "make `previous` describe the cluster as it is (runbook adopt writes such a file)",
+            f"{host}: zoo.cfg lists {', '.join(config.servers.values()) or 'no member'}; "
+            "this matches neither parameter file",
+            "make the file in `previous` describe the cluster as it is (runbook adopt writes such a file)",
         )
 
     def _has_member_list(self, config: ZooCfg, members: Members) -> bool:

@@ -297,7 +297,10 @@ class MoveRegistry(Operation):
         """Return whether the former registry's container has the read-only variable. Raises StepFailed if unknown."""
         (report,) = inspect(self._former, self._previous.registry.container, lines=1)
         if report.problem:
-            raise StepFailed(f"{report.host.name}: {report.problem}", report.hint or "check the file `previous`")
+            raise StepFailed(
+                f"{report.host.name}: {report.problem}",
+                report.hint or "check the registry's host and registry.container in the file `previous`",
+            )
         return steps.READ_ONLY in report.environment
 
     def _is_copied(self) -> bool:

@@ -122,7 +122,7 @@ def test_a_name_in_use_is_refused(shop: Bench) -> None:
     for name, message in messages.items():
         with pytest.raises(BackupError, match=message):
             beside(shop, name).plan(backup)
-    with pytest.raises(BackupError, match="a table that stores rows"):
+    with pytest.raises(BackupError, match="only tables that store rows"):
         beside(shop, "other", tables=("shop.recent",)).plan(backup)
 
 

@@ -202,7 +202,9 @@ class DataPart(RestorablePart):
         unpacked = directory.staged.summary(self.hosts)
         if unpacked != self._summarize_saved(backup, target):
             message = f"{directory.staged} differs from the backup after unpacking; this run has replaced no directory"
-            raise StepFailed(message, "check that disk, and that root can set owners and modes on it; restore again")
+            raise StepFailed(
+                message, "check that root can set owners and modes on that disk, and look for I/O errors; restore again"
+            )
         return unpacked
 
     def _run_script(self, target: DataTarget, script: str, verb: str) -> None:
@@ -214,14 +216,14 @@ class DataPart(RestorablePart):
             resolved = AppDirectory(directory.host, directory.examine(self.hosts).resolved)
             if not target.directory.contains(resolved):
                 message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
-                raise BackupError(message, "restore again: the plan then names that directory")
+                raise BackupError(message, "restore again: the new plan replaces the link's target, so review it")
 
     def _require_as_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
         """Return a directory's summary after a resumed switch. Raises StepFailed if it differs from the backup."""
         current = target.directory.summary(self.hosts)
         if current != self._summarize_saved(backup, target):
             message = f"{target.directory} differs from the backup: it was changed after a restore was interrupted"
-            raise StepFailed(message, "restore again: that moves its files aside too")
+            raise StepFailed(message, "restore again: the changed files are then moved aside and kept")
         return current
 
     def _select_saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
@@ -259,7 +261,10 @@ class DataPart(RestorablePart):
         for directory, state in sorted(states.items(), key=lambda item: item[1].resolved):  # parents first
             resolved = AppDirectory(directory.host, state.resolved)
             if objection := objection_to(self.site, resolved.path):
-                raise BackupError(f"{resolved} is not restored: {objection}", f"unpack {directory.entry} by hand")
+                raise BackupError(
+                    f"{resolved} is not restored: {objection}",
+                    f"get {directory.entry} with `runbook backup extract`, and unpack it by hand",
+                )
             if outer := next((target for target in targets if target.directory.contains(resolved)), None):
                 outer.covers[directory] = state
                 outer.apps |= saved[directory]

@@ -116,7 +116,9 @@ class DatabaseBeside(DatabasePart):
             item: state for item, state in selected(self._load_saved(backup), self.selection).items() if state.has_rows
         }
         if not tables:
-            raise BackupError("nothing that is selected is a table that stores rows", "name such tables with --tables")
+            raise BackupError(
+                "--into copies only tables that store rows, and none is selected", "name such tables with --tables"
+            )
         return tables
 
     def _require_unused(self, console: SqlConsole, backup: Backup) -> None:

@@ -97,7 +97,10 @@ class RegistryRepair:
                     self._directory.write(manifest.digest, [manifest.content])
             registry.manifest(name.repository, manifest.digest)
         if self._fetch_current_digest(image) not in (None, image.current, image.digest):
-            raise StepFailed(f"{name} was pushed during the restore, and is kept", "repeat this command")
+            raise StepFailed(
+                f"{name} was pushed during the restore, and is kept",
+                "to replace it with the saved image, repeat this command",
+            )
         registry.copy(self._saved, image.manifests[0], name.reference, self._copied)
 
     def _fetch_current_digest(self, image: ImageDrift) -> str | None:

@@ -193,7 +193,7 @@ def _rebuild_from_host(
         return
     try:
         if build_of(MAGIC + header) != package.build:
-            raise ValueError("the header in the database of rpm has another digest")
+            raise ValueError("its header in rpm's database does not match the digest that rpm reports for it")
         rebuild = Rebuild(header)
         # `rpm -V` cannot tell what the host has: it is silent on what was never installed, such as manuals.
         present = hosts.reading(host).existing(map(PathStatus, rebuild.files))

@@ -58,7 +58,7 @@ def parse_package(file: IO[bytes]) -> Iterator[None]:
         digest.update(chunk)
         yield
     if digest.digest() != bytes(RpmHeader.parse(signature).numbers(SIGNED_MD5)):
-        raise ValueError("it does not have the digest in its signature")
+        raise ValueError("its content does not match the MD5 digest in its RPM signature")
 
 
 def read_header(chunks: Iterator[bytes]) -> RpmHeader:
@@ -90,7 +90,7 @@ def parse_image(file: IO[bytes]) -> Iterator[None]:
             digest = archive.digests[archive.links.get(layer, layer)]
             # containerd's store saves compressed layers, which are named by their digests.
             if expected != f"sha256:{digest}" and layer != f"blobs/sha256/{digest}":
-                raise ValueError(f"{layer} has another SHA-256")
+                raise ValueError(f"the layer {layer} does not match the SHA-256 that the image lists for it")
     except KeyError as error:
         raise ValueError(f"it lacks {error}") from error
     except (IndexError, TypeError, AttributeError) as error:

@@ -70,7 +70,7 @@ class Rebuild:
             self._write_special_files(payload)
             for path, size, content in files:
                 if path not in left:
-                    raise ValueError(f"{path} is not one of its files")
+                    raise ValueError(f"the host sent {path}, which the package's header does not list")
                 if any(fnmatchcase(path, pattern) for pattern in omitted):
                     if self._hash_content([data := content.read()]) == self._digests[left[path]]:
                         self._write_file(payload, left.pop(path), size, [data])

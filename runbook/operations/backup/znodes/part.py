@@ -120,7 +120,7 @@ class MarathonZnodes(RestorablePart):
                     saved |= {"text": f"{summary}; half of a state, which cannot be restored", "unfinished": True}
                 return saved
         hint = "suspend apps whose tasks keep failing, or stop all instances of Marathon, and back up again"
-        raise BackupError(f"no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
+        raise BackupError(f"Marathon's znodes gave no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
 
     def _check_no_deployment(self) -> CheckOutcome:
         """Check that Marathon is stopped, or runs no deployment."""
@@ -291,7 +291,12 @@ class MarathonZnodes(RestorablePart):
         for name, process in self.hosts.having("marathon").examine(self._describe_stray_instance).items():
             if isinstance(process, Unknown):
                 text = f"the state on {name} is unknown: {process.cause}"
-                return CheckOutcome(False, text, hint="check the host, then restore again", final=True)
+                return CheckOutcome(
+                    False,
+                    text,
+                    hint="check that the SSH user can read /proc there and that any Docker answers, then restore again",
+                    final=True,
+                )
             if process:
                 hint = (
                     "stop it by hand on each of its hosts (`docker stop NAME`, or its unit or job); tasks keep "
@@ -349,7 +354,7 @@ class MarathonZnodes(RestorablePart):
                 tree.overwrite(parsed(backup.chunks(ENTRY)), UNFINISHED)
             if not _is_restored(backup, self._read_current_state()):
                 message = "the znodes differ from the backup after they were written; Marathon stays blocked"
-                raise StepFailed(message, "find out what else changes them, and restore again")
+                raise StepFailed(message, "stop any other client that writes below marathon.zk_path, and restore again")
         else:
             hosts = hosts.only(*(difference.host for difference in plan.feasible))
         _allow_start(hosts)

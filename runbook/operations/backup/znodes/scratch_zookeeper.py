@@ -132,7 +132,10 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
         writing_to(session, ["/var/tmp", DOCKER_ROOT]),
     ):
         if not poll(partial(_is_serving, host, port), seconds=START):
-            raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
+            raise StepFailed(
+                f"{host.name}: {label} does not serve after {START:g} s",
+                "repeat this command when the host has less load",
+            )
         identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}
         client = KazooClient(
             f"{host.address}:{port}", connect=connect, timeout=SESSION, auth_data=identities, logger=LOG
@@ -140,7 +143,10 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
         try:
             client.start(SESSION)
             if client.get_children("/") != ["zookeeper"]:
-                raise StepFailed(f"{host.name}: the server at port {port} is not empty", "repeat this command")
+                raise StepFailed(
+                    f"{host.name}: the server at port {port} is not empty, so it is not the scratch ZooKeeper",
+                    "repeat this command, which picks a random port",
+                )
             yield client
         except (KazooException, KazooTimeoutError) as error:
             raise ServiceError(f"{host.name}: {label}: {type(error).__name__} {error}".rstrip()) from error
@@ -158,7 +164,7 @@ def _is_serving(host: HostParameters, port: int) -> bool:
         connection = routes.open_on_loopback(host, port, SESSION)
     except ConnectionRefusedError as error:
         message = f"{host.name}: a scratch ZooKeeper has exited after its start"
-        raise StepFailed(message, "check the memory and the disk of the host") from error
+        raise StepFailed(message, "check that the host has free memory, and free space in /var/tmp") from error
     with closing(connection):
         connection.settimeout(ANSWER_TIMEOUT)
         try:

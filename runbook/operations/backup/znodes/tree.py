@@ -249,7 +249,10 @@ def _require_visible(path: str, acl: Iterable[ACL]) -> None:
     To a session without the permission ADMIN, ZooKeeper shows `user:x` in place of a digest (observed with 3.8.0).
     """
     if any(item.id.scheme == "digest" and item.id.id.endswith(":x") for item in acl):
-        raise HiddenAcl(f"{path}: its ACL is hidden from this session", "set marathon.zk_digest")
+        raise HiddenAcl(
+            f"{path}: its ACL is hidden from this session",
+            "set marathon.zk_digest to the login with which Marathon owns its znodes",
+        )
 
 
 def _build_acl(znode: SavedZnode) -> list[ACL]:

@@ -350,7 +350,7 @@ def archive_of(*members: tuple[str, bytes]) -> bytes:
 def test_archive_that_leads_out_is_refused(
     part: ConfigurationPart, tmp_path: Path, members: list[tuple[str, bytes]]
 ) -> None:
-    with pytest.raises(BackupError, match="may lead out of its directory"):
+    with pytest.raises(BackupError, match="could be unpacked outside its directory"):
         part.plan(rewritten(saved(part, tmp_path / "store"), archive_of(*members)))
 
 

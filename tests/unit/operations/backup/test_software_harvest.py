@@ -249,7 +249,7 @@ ITEMS = {"host node1", "host node2", "image shop:latest", "package docker-engine
 FAULTS = {
     "status": ("broken", b"", "image shop:latest", "exit status 1"),
     "cut": ("archive", image("shop:latest")[:1024] + b'{"error":"no space"}', "image shop:latest", "breaks off"),
-    "header": ("header", HEADER.hex().encode(), "package docker-engine", "another digest"),
+    "header": ("header", HEADER.hex().encode(), "package docker-engine", "not match the digest"),
 }
 
 

@@ -93,7 +93,7 @@ def test_a_wheel_that_is_not_locked_is_refused(tmp_path: Path, monkeypatch: pyte
         return ""
 
     monkeypatch.setattr(sources, "_run_program", pip)
-    with pytest.raises(BackupError, match=r"does not have the SHA-256 of click-8\.whl"):
+    with pytest.raises(BackupError, match=r"the SHA-256 of click-8\.whl matches no hash"):
         sources.locked_wheels(tmp_path)
     assert {Requirement(line).name for line in (tmp_path / "pins.txt").read_text().splitlines()} > {"click", "pandas"}
     assert json.loads((tmp_path / "source/runbook/records/commit.json").read_text())["commit"] == record.source()[0]
