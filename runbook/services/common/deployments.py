@@ -50,9 +50,9 @@ def none_runs(site: Site) -> CheckOutcome:
     """Check that Marathon lists no deployment, has no leader, or refuses connections. Raises SecretError."""
     routes.use(site)
     outcomes = run_concurrently(lambda host: _check_instance(site, host), site.having("marathon"))
-    listed = [outcome for outcome in outcomes if outcome.evaluated and outcome not in (_NO_LEADER, _DOWN)]
-    if listed:
-        return min(listed, key=lambda outcome: outcome.holds)
+    answered = [outcome for outcome in outcomes if outcome.evaluated and outcome not in (_NO_LEADER, _DOWN)]
+    if answered:
+        return min(answered, key=lambda outcome: outcome.holds)
     if _NO_LEADER in outcomes:
         return _NO_LEADER
     return next((outcome for outcome in outcomes if not outcome.evaluated), _DOWN)

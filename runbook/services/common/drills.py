@@ -97,6 +97,7 @@ class RememberedDrill:
         return result
 
     def _delete_saved_result(self) -> None:
+        """Delete the file of the last result on the managed hosts. Raises StepFailed or HostUnreachable."""
         for host, output in self._run_on_managed_hosts(f"rm -f {quote(self._path)}").items():
             if not output.ok:
                 raise output.error or StepFailed(
@@ -104,6 +105,7 @@ class RememberedDrill:
                 )
 
     def _save_result(self, note: DrillNote) -> None:
+        """Write the result to a file on each managed host. A failure only emits a warning."""
         content = heredoc(note.model_dump_json().encode())
         script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
         for host, output in self._run_on_managed_hosts(script).items():
@@ -113,6 +115,7 @@ class RememberedDrill:
                 )
 
     def _run_on_managed_hosts(self, script: str) -> dict[str, Output]:
+        """Run `script` on each managed host as a recorded change, and return the outputs by host name."""
         label = f"note of the drill '{self.claim}'"
         for host in self.hosts.managed():
             begin_change(host.name, label)

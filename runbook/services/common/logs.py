@@ -60,6 +60,7 @@ def why_not_logged(host: HostFacts, directory: LogDirectory) -> str:
 
 
 def _lacks_log_dir(host: HostFacts, directory: LogDirectory) -> bool:
+    """Return whether the daemon runs, and has no flag `log_dir`; False for a plain path."""
     if isinstance(directory, str):
         return False
     running = Flags.read(directory.source, host).running
@@ -94,6 +95,7 @@ def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
 
 
 def _list_link_rows(host: HostFacts, directory: str, program: str) -> Iterator[tuple[str, ...]]:
+    """Yield name, size, last change and target of each link `PROGRAM.LEVEL` that leads to a file."""
     paths = [f"{directory}/{program}.{level}" for level in _LEVELS]
     host.load([*map(PathStatus, paths), *map(LinkStatus, paths)])
     for file in host.existing(map(PathStatus, paths)):
@@ -123,7 +125,7 @@ def journal_drops(since: str) -> JournalLines:
 
 
 def drops_of(units: Iterable[str], drops: Iterable[str]) -> list[str]:
-    """Return the last of the lines of `journal_drops` that are about these units."""
+    """Return the last three of the lines of `journal_drops` that are about these units."""
     names = [f"/{unit}.service" for unit in units]
     return [line for line in drops if any(name in line for name in names)][-3:]
 
@@ -203,6 +205,7 @@ def reached_milestones(
     """Return the milestones found in each host's current log, by host name."""
 
     def read(host: HostFacts) -> Reached:
+        """Return the milestones in one host's log, or why that log cannot show them."""
         if cause := why_not_logged(host, directory):
             return Reached({}, cause, is_logged=False)
         lines = logged_lines(host, directory, program, milestones.values())

@@ -27,7 +27,7 @@ def require_systemd(hosts: Hosts, action: str) -> None:
 
 
 def with_systemd(claim: str, hosts: Hosts) -> Hosts:
-    """Return `hosts` except the selected ones that lack systemd. Record `claim` as not evaluated for those."""
+    """Return `hosts` without the selected ones that lack systemd, and record `claim` as not evaluated for these."""
     unsupported = _find_unsupported_hosts(hosts.selected())
     for name, support in unsupported.items():
         check(f"{claim} on {name}", partial(CheckOutcome.not_evaluated, support.cause), mode=hosts.mode)

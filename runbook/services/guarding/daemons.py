@@ -53,7 +53,10 @@ class _Rules(ABC):
         self._must_run: dict[str, bool] = {}
 
     def guarded(self, host: HostParameters, step: Step) -> Step:
-        """Wrap a user's step in the guards, noting if its service must run. Raises ValueError for other steps."""
+        """Return a user's step wrapped in the guards; for a service, store in `_must_run` whether it must run.
+
+        Raises ValueError unless the step is a package, a container or a service.
+        """
         if isinstance(step, Package):
             return self.package(host, step, step.name, step.version)
         if isinstance(step, Rpm):
@@ -133,6 +136,7 @@ class _ZooKeeperRules(_Rules):
 
 class _MesosRules(_Rules):
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        """Wrap `step` in the guards of the package of Mesos; it is refused if it differs from the parameters."""
         steps = mesos.install(self.site.on(host), UpgradeOrder(self.site, self.role, self.hosts))
         judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
         return JudgedStep(step, judge, keep_setup(judge.name), self._compare_package(host, "mesos", name, version))
@@ -140,6 +144,7 @@ class _MesosRules(_Rules):
 
 class _MasterRules(_MesosRules):
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        """Wrap `step` in the guards of a master's start or, if it is not to run, of its permanent stop."""
         if step.running:
             return JudgedStep(step, master_steps.master_service(self.site, hosts=self.hosts, host=host))
         return JudgedStep(step, _pick_service(master_steps.without_master(_drop_roles(host), self.site), MASTER))
@@ -185,6 +190,7 @@ class _MarathonRules(_Rules):
         return JudgedStep(step, replace(judge, running=step.running, guard=guard))
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        """Wrap `step` in the guards of Marathon's package; it is refused if it differs from the parameters."""
         declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.hosts)
         # A judge installs nothing, so it needs no file.
         judge = MarathonPackage(declared.package, declared.version, Path("none.rpm"), "0" * 64, order=order)

@@ -98,7 +98,7 @@ class JudgedStep(Restartable):
         return _copy_gates(judged, change)
 
     def _plan_with_judge(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
-        """Return the change as the daemon's chapter plans it. Raises StepFailed if its guards do not cover `change`."""
+        """Return the judge's change for a requested restart. Raises StepFailed if its guards do not cover `change`."""
         judged = plan_alone(self.judge, host, pending | {_REQUEST})
         if judged is None or not _are_guards_sufficient(judged, change):
             raise StepFailed(
@@ -185,6 +185,7 @@ def _are_guards_sufficient(judged: Change, change: Change) -> bool:
 
 
 def _copy_gates(judged: Change, change: Change) -> Change:
+    """Return a copy of `change` with the gates, the consequence and the listed tasks of `judged`."""
     consequence = judged.consequence
     for gate in judged.gates:
         change = change.with_gate(gate, consequence)

@@ -50,11 +50,12 @@ class MesosChapter(Chapter):
         return program_of(self.site, self.program)
 
     def examine_site(self) -> None:
+        """Raise if a selected daemon runs in a container; then make `site_with_reverted` the site of this run."""
         refuse_containers(self.members.selected(), *self.needs)
         self._chapter_run.use_site(self.site_with_reverted)
 
     def site_with_reverted(self) -> Site:
-        """Return the site with the former values of the settings whose lines were deleted."""
+        """Return the site with the former values of deleted settings. In mode apply this updates the state files."""
         members, mesos = self.members.selected(), self.site.mesos
         allowed = (mesos.master if self.program == MASTER else mesos.slave).allowed_flags
         settings = [

@@ -83,7 +83,7 @@ class MesosMaster(_Daemon):
 
     @classmethod
     def of(cls, site: Site, host: HostParameters, *, timeouts: Timeouts | None = None) -> MesosMaster:
-        """Return the client for the master on a host. Raises SecretError."""
+        """Return the client for the master on a host, and activate the site's HTTP routes. Raises SecretError."""
         routes.use(site)
         return cls(master_url(site, host), name=host.name, timeouts=timeouts, protection=Protection.of_mesos(site))
 
@@ -253,7 +253,7 @@ class MesosSlave(_Daemon):
 
     @classmethod
     def of(cls, site: Site, host: HostParameters, *, timeouts: Timeouts | None = None) -> MesosSlave:
-        """Return the client for the slave on a host. Raises SecretError."""
+        """Return the client for the slave on a host, and activate the site's HTTP routes. Raises SecretError."""
         routes.use(site)
         return cls(slave_url(site, host), name=host.name, timeouts=timeouts, protection=Protection.of_mesos(site))
 

@@ -187,13 +187,13 @@ def _judge_agreement(answering: Mapping[str, MasterView], election: Election) ->
         return
     # a redirect names the leader by hostname, the state by ip
     addresses = {record.name: record.address for record in election.masters}
-    named = {name: addresses.get(view.leader, view.leader) for name, view in answering.items() if view.leader}
-    if not named:
+    named_leaders = {name: addresses.get(view.leader, view.leader) for name, view in answering.items() if view.leader}
+    if not named_leaders:
         yield causes.NONE_KNOWS.finding("", "")
-    elif unaware := [name for name in answering if name not in named]:
+    elif unaware := [name for name in answering if name not in named_leaders]:
         yield causes.UNAWARE.finding(", ".join(unaware), "")
-    if len(set(named.values())) > 1:
-        yield causes.DISAGREE.finding("", ", ".join(f"{name} names {leader}" for name, leader in named.items()))
+    if len(set(named_leaders.values())) > 1:
+        yield causes.DISAGREE.finding("", ", ".join(f"{name} names {leader}" for name, leader in named_leaders.items()))
     elected = [name for name, view in answering.items() if view.elected is not None]
     if len(elected) > 1:
         yield replace(causes.SEVERAL.finding("", ", ".join(elected)), cause=f"{len(elected)} masters claim leadership")
@@ -201,7 +201,7 @@ def _judge_agreement(answering: Mapping[str, MasterView], election: Election) ->
     if leader is None:
         yield causes.UNREGISTERED.finding("", "")
         return
-    if former := sorted({address for address in named.values() if address != leader.address}):
+    if former := sorted({address for address in named_leaders.values() if address != leader.address}):
         yield causes.FORMER.finding("", f"{', '.join(former)} instead of {leader.address} ({leader.znode})")
     if not any(answering[name].address == leader.address for name in elected):
         yield causes.PASSIVE.finding("", leader.address)

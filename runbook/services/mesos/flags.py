@@ -130,7 +130,7 @@ def master_flags(site: Site, host: HostParameters) -> dict[str, str]:
 def _merge_found_flags(
     flags: Mapping[str, str | None], site: Site, host: HostParameters, role: DaemonRole
 ) -> dict[str, str]:
-    """Return `flags`, overridden by the host's `as_found` values, without those that are None."""
+    """Return `flags`, overridden by the values that the parameter `as_found` keeps, without those that are None."""
     merged = {**flags, **found_flags(site, host.name, role)}
     return {name: value for name, value in merged.items() if value is not None}
 
@@ -312,6 +312,7 @@ class ListFlag(FactStep):
         return (FileText(self.path), *self._file.needed_facts)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change of the file, or of the entries if `path` is a directory; None if nothing differs."""
         present = host.value(FileText(self.path))
         if present is None or present.kind != "directory":
             return self._file.plan_on(host, pending)

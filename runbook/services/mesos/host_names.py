@@ -64,7 +64,7 @@ class _HostNames(Mapping[str, str]):
 
     @cached_property
     def _reported(self) -> dict[str, str]:
-        """The remaining hosts by the spellings that they report themselves. This contacts them."""
+        """Names of the hosts without a matched slave, by the addresses that they report. This contacts them."""
         matched = set(self._registered.values())
         hosts = [host for host in self._site.having("mesos_slave") if host.name not in matched]
         machines = zip(hosts, run_concurrently(machine_of, hosts), strict=True)

@@ -291,7 +291,9 @@ def _sanitize_json(content: Any) -> Any:
     """Return JSON without what the decoder refuses: nulls, infinite numbers, and halves of surrogate pairs."""
     if isinstance(content, Mapping):
         return {
-            _sanitize_json(key): plain for key, value in content.items() if (plain := _sanitize_json(value)) is not None
+            _sanitize_json(key): sanitized
+            for key, value in content.items()
+            if (sanitized := _sanitize_json(value)) is not None
         }
     if isinstance(content, list | tuple):
         return [_sanitize_json(item) for item in content if item is not None]

@@ -17,7 +17,7 @@ from runbook.services.mesos.model import ClusterState
 
 @question
 def master_views(cluster: ClusterReading) -> dict[str, MasterView | RunbookError]:
-    """Return what each master reports, or its error, by host name. Raises SecretError."""
+    """Return each master's report or error by host name, and record which ones answered. Raises SecretError."""
     site, timeouts = cluster.site, Timeouts(read=cluster.patience or Timeouts.read)
     with Masters(MesosMaster.of(site, host, timeouts=timeouts) for host in site.having("mesos_master")) as masters:
         views = masters.views()

@@ -55,9 +55,10 @@ def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
 
 
 def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
-    """Return the steps that report changes by an administrator: to the unit, flags, permissions and processes.
+    """Return the steps for changes by an administrator: they report those to the unit, the flags and the processes.
 
-    The last one removes leftovers of rpm from the flags, and fails if others would keep the program from starting.
+    Two of them change the host. `DaemonPaths` corrects unsafe owners and modes. `FlagDirectory` moves leftovers of rpm
+    to the backup, and fails if another file would keep the program from starting.
     """
     source, program = flags.source, flags.source.unit
     parameters = parameters_of(site, program)
@@ -114,6 +115,7 @@ class StopSlave(Service):
     """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change of the service; a stop also names the executors that run on the host."""
         change = super().plan_on(host, pending)
         if change is None or "stop" not in change.actions:
             return change

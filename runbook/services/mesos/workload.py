@@ -136,7 +136,7 @@ class MesosWorkload:
         return tuple(names)
 
     def listings(self, slave_id: str = "") -> tuple[TaskListing, ...]:
-        """Return the tasks that `running` names."""
+        """Return the executors that `running` describes, as tasks that a gate can list by app."""
         return listings_of([executor for executor in self.executors() if slave_id in ("", executor.slave_id)])
 
     def has_executor_in(self, unit: str) -> bool:
@@ -165,7 +165,7 @@ def described(executors: Iterable[RunningExecutor]) -> list[str]:
 
 
 def listings_of(executors: Sequence[RunningExecutor], *, is_share: bool = True) -> tuple[TaskListing, ...]:
-    """Return the tasks that `described` names, for a list with commas and for one with semicolons."""
+    """Return the executors as tasks for a gate, under both texts that name them: joined by `, ` and by `; `."""
     tasks = tuple(
         AffectedTask(item.executor, app_of(item.executor), item.data, is_share=is_share) for item in executors
     )

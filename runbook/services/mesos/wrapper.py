@@ -88,6 +88,7 @@ class MesosWrapper(FlagSource):
         return Edit(name, value, f"{self.directory}/{name}", text=value or "")
 
     def as_variable(self, name: str, value: str | None, path: str, like: str = "") -> Edit:
+        """Return the edit that sets `name` in the file `path`: as the script's variable `like`, or else MESOS_NAME."""
         if is_variable(name):
             variable = name
         elif like in self.variables:
@@ -119,6 +120,7 @@ class MesosWrapper(FlagSource):
         return failure[1] if failure else ""
 
     def switches(self, host: HostFacts, launch: Launch) -> Mapping[str, bool] | None:
+        """Return for each flag in the program's `--help` whether it is boolean; None if there is no such text."""
         usage = host.value(HelpText(self._find_program(launch)))
         if usage is None:
             return None

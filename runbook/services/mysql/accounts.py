@@ -57,7 +57,7 @@ class Privilege(NamedTuple):
 
 
 def read_accounts(console: SqlConsole) -> tuple[Accounts, dict[str, str]]:
-    """Return the accounts, and the reason for each that cannot be read."""
+    """Return the statements that create each account or role and its grants, and why others cannot be read."""
     console.announce("read MySQL's accounts")
     rows = console.rows(
         "SELECT QUOTE(user), QUOTE(host), 0 /*M!100005 OR is_role = 'Y' */ FROM mysql.user"
@@ -164,6 +164,7 @@ def _normalise_item(item: SqlItem) -> SqlItem:
 
 
 def _is_grant_on(item: SqlItem, statement: str) -> bool:
+    """Return whether a GRANT statement is on the table or routine `item`, or grants the role `item`."""
     if item.kind == "account":  # one of MariaDB's roles
         return statement.startswith(f"GRANT {identifier(item.name[1:-1])} TO ")
     return _parse_grant_subject(statement) == _normalise_item(item)

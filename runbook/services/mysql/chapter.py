@@ -206,7 +206,7 @@ class MySql(ChapterWithApps):
         return steps.preparation(self.site, [logins.precondition(self.site)])
 
     def _probe_prerequisites(self) -> CheckOutcome:
-        """Check the prerequisites, unless an adopted app exists and stays as it is: they matter only for a start."""
+        """Check the prerequisites; not applicable if `mysql.definition` is deployed and this run starts nothing."""
         if self.site.mysql.definition:
             with Marathon.of(self.site) as marathon:
                 current, differences = marathon.compare(self._build_app())
@@ -215,6 +215,7 @@ class MySql(ChapterWithApps):
         return Prerequisites.ask(self.hosts()).outcome()
 
     def _why_no_clients(self) -> str:
+        """Return why no client can connect: the app has no instance or no published port; otherwise empty."""
         if not self.site.mysql.instances:
             return _SUSPENDED
         if not is_published(self.site.mysql):
@@ -241,7 +242,10 @@ class MySql(ChapterWithApps):
         return tuple(dict.fromkeys([SYSTEM, self.site.mysql.database or SYSTEM]))
 
     def _query_clients(self) -> list[ClientAnswer]:
-        """Query the server with each client. Raises NotReady if no task runs."""
+        """Return the catalog or error of root and the app's user here, and of root in the container.
+
+        Raises NotReady if no task runs.
+        """
         place, root, user = Placement.find(self.site), Account.root(self.site), Account.of_app(self.site)
         here = f"from here{route_note(place.address)}"
         clients: tuple[tuple[str, str, Account, Callable[[Placement, Account], MySqlCatalog]], ...] = (

@@ -254,8 +254,8 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
             f"effect): run CREATE DATABASE {database} as root, and GRANT ALL on it",
             final=True,
         )
-    first = {client.user: catalog for client, catalog in reversed(catalogs)}
-    if differing := {client.user for client, catalog in catalogs if catalog != first[client.user]}:
+    first_by_user = {client.user: catalog for client, catalog in reversed(catalogs)}
+    if differing := {client.user for client, catalog in catalogs if catalog != first_by_user[client.user]}:
         text = f"clients of {', '.join(sorted(differing))} see different data: they may have reached two servers"
         return CheckOutcome(False, text, table, "compare the ports shown by Marathon and docker ps (section 6.4)")
     return CheckOutcome(

@@ -102,18 +102,18 @@ class ClientNames:
             return self._site.names.get(address, "")
         names, server_host = host_names(self._site), data_host(self._site).name
         host = self._site.names.get(address)
-        others = []
+        other_tasks = []
         for task in self._tasks:
             task_host = names.get(task["host"], task["host"])
             addresses = [entry.get("ipAddress", "") for entry in task.get("ipAddresses") or ()]
             if task["appId"] != app_id(self._site.mysql.app):
-                others.append((task["appId"], task_host, addresses))
+                other_tasks.append((task["appId"], task_host, addresses))
             elif address in (own.rpartition(".")[0] + ".1" for own in addresses):
                 host = host or server_host
         if host is None:
-            apps = {app for app, at, addresses in others if at == server_host and address in addresses}
+            apps = {app for app, at, addresses in other_tasks if at == server_host and address in addresses}
             return ", ".join(f"app {app}" for app in sorted(apps))
-        if apps := {app for app, at, _ in others if at == host}:
+        if apps := {app for app, at, _ in other_tasks if at == host}:
             return f"{host}, which runs {first(sorted(apps), 10)}"
         return host
 

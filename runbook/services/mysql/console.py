@@ -191,7 +191,7 @@ class SqlConsole:
         return done, failure
 
     def _record_statements(self, steps: Sequence[str]) -> list[_SentStep]:
-        """Add the statements that remove or replace data to the record, except on a scratch server; return them."""
+        """Record the statements that remove or replace data, except on a scratch server; return their entries."""
         sent = []
         for position, step in enumerate(steps):
             lines = _RECORDED.findall(_PROGRAM.sub("", step))
@@ -201,7 +201,7 @@ class SqlConsole:
         return sent
 
     def output(self, statements: Iterable[bytes]) -> Iterator[bytes]:
-        """Execute statements, and yield what the client prints: a line for each row, with tabs between its values."""
+        """Execute statements, logging in first if no session is open, and yield the client's tab-separated output."""
         if self._dialogue is None:
             if self.is_pinned:
                 message = f"{self.server.session.name}: {self._label}: the session that held the tables has ended"

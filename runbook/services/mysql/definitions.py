@@ -63,7 +63,7 @@ def read_definition(console: SqlConsole, state: ItemState) -> None:
 
 
 def hold_definition(console: SqlConsole, table: ItemState) -> bool:
-    """Lock a table against DDL until the transaction ends, and return whether it has the definition that was read.
+    """Lock a table against DDL until the transaction ends; return whether it still has the definition in `table`.
 
     It reads no row, and so takes no snapshot. `table.statement` gets the current AUTO_INCREMENT counter: the name
     may have passed to another table of the same definition. Raises SqlFailed.

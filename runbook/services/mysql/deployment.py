@@ -39,6 +39,7 @@ class DeployedMySql(DeployedApp):
         return (data_host(self.site).name,)
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
+        """Return the app's change; its creation is gated if another directory may have newer data."""
         current, _ = state
         change = super().plan(state)
         if change is not None and current is None:
@@ -50,6 +51,7 @@ class DeployedMySql(DeployedApp):
         return replace(super().transition(current), relocates=not host_data(current))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        """Return what every change needs: the `Prerequisites`, accepted passwords and, if read-only, their files."""
         claim = f"nothing keeps MySQL from starting on {data_host(self.site).name}"
         hostname = "" if self.site.mysql.definition else tied_to(self.app)  # a definition may name another slave
         met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, hostname).outcome(), PATIENCE)

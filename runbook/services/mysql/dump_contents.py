@@ -97,6 +97,7 @@ class DumpContents:
             self._read_program(line)
 
     def _add_item(self, kind: str, name: str, statement: str) -> ItemState:
+        """Store an item of the current database in `items`, with `statement` as its definition, and return it."""
         state = ItemState(SqlItem(kind, self._database, name))
         define(state, statement)
         self.items[state.item] = state

@@ -97,7 +97,10 @@ class DurabilityTest:
         skipped(mode, host, STEP, "the test kills the server and runs in mode apply only", routine=True)
 
     def approved_place(self) -> Placement:
-        """Return the server's place, once the kill there is approved. Raises GateRefused and CheckFailed."""
+        """Check that MySQL would restart on its data, ask at the gate `kill-task`, and return the server's place.
+
+        Raises GateRefused and CheckFailed.
+        """
         approval = self.hosts.approval
 
         def find() -> Placement:
@@ -105,6 +108,7 @@ class DurabilityTest:
             return Placement.find(self._site)
 
         def requests(place: Placement) -> list[GateRequest]:
+            """Return the gate's request; a plan from before the deployment covers it if host and data match."""
             expected = place.host == data_host(self._site).name and self._read_data_paths() == (
                 self._site.mysql.volume,
             )
@@ -134,6 +138,7 @@ class DurabilityTest:
             emit_note(Note.detail(f"the drill sent {event}; {NOT_COUNTED}"))
 
         def probe() -> CheckOutcome:
+            """Check that the kill succeeded, that another task runs, and that it has the row."""
             if output.error is None and not output.ok:
                 return CheckOutcome(False, f"{event} failed: {mask(output.stderr.strip())}", final=True)
             current = Placement.find(self._site)

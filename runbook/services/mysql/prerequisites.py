@@ -316,8 +316,8 @@ class Prerequisites:
                 "revert mysql.host and mysql.volume; or suspend the app and copy the directory first; to start empty, "
                 "delete the app and rename the old directory",
             )
-        settled = deployed is not None and before == after and has_data
-        if not settled and (silent := ", ".join(self._list_silent_data_hosts())):
+        stays_on_its_data = deployed is not None and before == after and has_data
+        if not stays_on_its_data and (silent := ", ".join(self._list_silent_data_hosts())):
             hint = f"start {silent}; if it is lost for good, remove it from the parameters (change_members)"
             return Severity.UNKNOWN, f"unknown: {silent} does not answer, and may have the data", hint
         if before != after:
@@ -338,8 +338,10 @@ class Prerequisites:
         _require_answer(self.apps, "Marathon")
         deployed, desired, host = self._deployed, self._desired, self._data_host
         tag, has_data = image_of(desired), host.directory == "initialised"
-        keeps = deployed and image_of(deployed) == tag and _format_data_place(deployed) == self._desired_place
-        if keeps and not data_version.are_apart(host.image_release, host.written_by):  # a tag can move
+        keeps_image_and_data = (
+            deployed and image_of(deployed) == tag and _format_data_place(deployed) == self._desired_place
+        )
+        if keeps_image_and_data and not data_version.are_apart(host.image_release, host.written_by):  # a tag can move
             return _met(f"the app keeps {tag}")
         if refused := data_version.refusal(tag, host.image_release, host.written_by, has_data=has_data):
             return Severity.PROBLEM, refused.cause, refused.hint
@@ -366,6 +368,7 @@ class Prerequisites:
         return _met(f"{name} exists" if self.host.database else f"MYSQL_DATABASE={name} creates it")
 
     def _check_image(self) -> _Result:
+        """Check that Docker on the host with the data has MySQL's image."""
         tag = self.site.image(self.site.mysql.image).tag
         if not self._data_host.docker:
             return Severity.UNKNOWN, "unknown: Docker does not answer", "install it with chapter 5"
@@ -386,6 +389,7 @@ class Prerequisites:
         return _met(f"{self._host_name} has {resources}")
 
     def _check_containerizer(self) -> _Result:
+        """Check that the slave with the data runs with the containerizer `docker`."""
         containerizers = self._flags.get("containerizers", "mesos")
         if not runs_docker(containerizers):
             return Severity.PROBLEM, f"containerizers={containerizers}", "set it to docker,mesos with chapter 5"

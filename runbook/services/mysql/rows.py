@@ -45,6 +45,7 @@ def row_sum(console: SqlConsole, table: SqlItem, columns: Columns) -> RowSum:
 
 
 def _build_value_sql(name: str, kind: str) -> str:
+    """Return the SQL that reads a column exactly: FLOAT as DOUBLE, and ENUM, SET and BIT as numbers."""
     if kind in ("float", "double"):
         return f"{identifier(name)} * 1e0"  # a sum would lose the sign of -0
     if kind in ("enum", "set", "bit"):
@@ -57,6 +58,7 @@ def _build_json_cast(value: str) -> str:
 
 
 def _build_checksum_sql(values: Columns) -> str:
+    """Return the SQL that sums a hash of each row. `values` has the expression and the type of each column."""
     texts = ["''"]
     for value, kind in values:
         function = "CONCAT" if _NUMBER.fullmatch(kind) or _PRINTED.fullmatch(kind) else "MD5"

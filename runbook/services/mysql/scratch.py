@@ -55,7 +55,7 @@ def serve_script(site: Site, password: Secret) -> str:
 
 @contextmanager
 def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
-    """Run an empty server on the host of the site's server, which has the image.
+    """Start an empty server in a container on MySQL's host, yield it, and remove it with its data afterwards.
 
     Raises NotReady if it does not start, or if its disk has less than `room` bytes free; StepFailed; HostUnreachable.
     """

@@ -103,6 +103,7 @@ class DataDirectory(Directory):
     given it to the user that runs the server."""
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that creates the directory; None if it exists, whatever its owner and mode."""
         present = host.value(PathStatus(self.path))
         if present is not None and present.kind == "directory":
             return None
@@ -189,6 +190,7 @@ class RetiredSecrets(FactStep):
         return (PathStatus(self.path), DirectoryEntries(state_path("backup")))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that removes the file and its backups; None if none of them exists."""
         backups = [record.path + self.path for record in host.value(DirectoryEntries(state_path("backup"))) or ()]
         present = [file.path for file in host.existing(map(PathStatus, [self.path, *backups])) if file.kind == "file"]
         if not present:
@@ -204,6 +206,7 @@ class RetiredSecrets(FactStep):
         )
 
     def _check_unused(self, site: Site) -> CheckOutcome:
+        """Check that no Docker parameter of MySQL's app in Marathon names the file."""
         with Marathon.of(site) as marathon:
             parameters = docker_of(marathon.find(site.mysql.app) or {}).get("parameters") or ()
         if any(parameter["value"] == self.path for parameter in parameters):

@@ -113,6 +113,7 @@ class RegistryAuth(AuthBase):
         return self._basic or bool(self._required)
 
     def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
+        """Add the credentials that the registry has asked for to `request`. May fetch a new token first."""
         with self._lock:
             required = self._required.get(_derive_scope(str(request.method), str(request.url)))
             if required is not None:
@@ -122,7 +123,7 @@ class RegistryAuth(AuthBase):
         return request
 
     def authenticate(self, refusal: Answer, method: str, since: float) -> None:
-        """Prepare the credentials that a 401 answer asks for, so that the request can be repeated.
+        """Store which credentials a 401 answer asks for, and fetch the token if one is needed for the retry.
 
         `refusal` is that answer, `method` the HTTP method of the refused request, and `since` the time when it was sent
         (`time.monotonic()`). Raises CredentialsRefused if there are no suitable credentials, if they would be sent

@@ -94,21 +94,21 @@ def _find_problems(
             yield field, "contains no PEM certificate", "use a file that begins with -----BEGIN CERTIFICATE-----"
             return
     chain, authorities = certificates["certificate"], certificates["ca"]
-    own = chain[0]
-    yield from _find_key_problems(contents["key"], key_file, own)
-    if now >= own.not_valid_after_utc:
-        yield "certificate", f"expired on {own.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", "get a new certificate"
-    if now < own.not_valid_before_utc:
-        begins = f"{own.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
+    leaf = chain[0]
+    yield from _find_key_problems(contents["key"], key_file, leaf)
+    if now >= leaf.not_valid_after_utc:
+        yield "certificate", f"expired on {leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", "get a new certificate"
+    if now < leaf.not_valid_before_utc:
+        begins = f"{leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
         yield "certificate", f"is not valid before {begins}", "check the clock of this machine, or wait"
-    if not _is_valid_for(own, host):
+    if not _is_valid_for(leaf, host):
         yield (
             "certificate",
-            f"is valid for {', '.join(_list_alt_names(own)) or 'no address'}, but the registry's address is {host}",
+            f"is valid for {', '.join(_list_alt_names(leaf)) or 'no address'}, but the registry's address is {host}",
             f"get a certificate with the subject alternative name {'IP' if _is_address(host) else 'DNS'}:{host} "
             "(Docker ignores the common name)",
         )
-    usages = _find_extension(own, x509.ExtendedKeyUsage)
+    usages = _find_extension(leaf, x509.ExtendedKeyUsage)
     if usages is not None and _SERVER.isdisjoint(usages):
         yield (
             "certificate",

@@ -69,6 +69,7 @@ class RegistryChapter(ChapterWithApps):
     _surveyed: tuple[Survey, str] | None = None  # the content last read, and the number of repositories as text
 
     def examine_site(self) -> None:
+        """Set `self.certificate`. Raises ParameterError or SecretError if it or the password is unusable."""
         self.certificate = Certificate.of(self.site)
         steps.credentials(self.site)
 
@@ -289,7 +290,7 @@ class RegistryChapter(ChapterWithApps):
         return self.certificate.ca if self.certificate else b""
 
     def _check_unselected_registry(self) -> None:
-        """Check that the registry answers if `--hosts` excludes its host: 7.4 needs it after Docker's restart."""
+        """Require that the registry answers if `--hosts` excludes its host: 7.4 needs it after Docker's restart."""
         is_left_out = self.members.managed() and not self.members.selected()
         if self.mode is Mode.VERIFY or not is_left_out or self._chapter_run.scope.last or self._chapter_run.is_included:
             return
@@ -304,6 +305,7 @@ class RegistryChapter(ChapterWithApps):
         self.check("the registry that --hosts leaves out answers", answers, deadline=10.0, required=True)
 
     def _drilled_parameters(self) -> object:
+        """Return the parameters whose change makes the drill of 7.4.4 push its image again."""
         site = self.site
         settings = site.registry.model_dump(include={"data_dir", "security", "user"})
         server = site.images.get(site.registry.image)
@@ -313,6 +315,7 @@ class RegistryChapter(ChapterWithApps):
         return trust.of(self.dockers.only(*names) if names else self.dockers, self.site.registry_address or "")
 
     def _build_container_steps(self) -> tuple[Step, ...]:
+        """Return the steps of 7.3. If an adopted container has its own certificate files, none are written."""
         access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
         certificate = self.certificate
         if certificate and self.site.as_found:

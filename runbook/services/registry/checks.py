@@ -190,8 +190,8 @@ def stored(hosts: Hosts) -> CheckOutcome:
     later. Then any image of the parameters will do, and the claim is not evaluated if the registry has none of them.
     """
     site, chosen = hosts.site, round_trip_image(hosts.site)
-    is_supplied = all(image.file.is_file() and not is_saved(site, image) for image in site.images.values())
-    is_known = PREFERRED in site.images or is_supplied
+    has_all_archives = all(image.file.is_file() and not is_saved(site, image) for image in site.images.values())
+    is_known = PREFERRED in site.images or has_all_archives
     tags = [chosen] if chosen and is_known else sorted(image.tag for image in site.images.values())
     with Registry.of(site) as registry:
         for tag in tags:
@@ -369,6 +369,7 @@ def _is_pushed(site: Site, tag: str) -> bool:
 
 
 def _is_pushed_if_known(site: Site, tag: str) -> bool | None:
+    """Return whether the registry has the test image `tag`; None if the registry cannot be asked."""
     try:
         return _is_pushed(site, tag)
     except ServiceError:
@@ -386,15 +387,15 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     Adds a row to `rows` for each command. Raises _RoundTripFailed.
     """
     site = hosts.site
-    here = hosts.having("registry")
+    registry_host = hosts.having("registry")
     repository, version = _split_tag(tag)
-    if conflict := name_conflict(here, tag, name, repository, version):
+    if conflict := name_conflict(registry_host, tag, name, repository, version):
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
     host, label = _name_push(site, tag)
     begin_change(host, label)
     test = _declare_push(site, tag)
     test.begin()
-    ((host, output),) = here.run_recorded(label, round_trip_script(site, tag, name), DEADLINE).items()
+    ((host, output),) = registry_host.run_recorded(label, round_trip_script(site, tag, name), DEADLINE).items()
     commands = {command.name: command for command in _parse_commands(output)}
     for command in commands.values():
         result = command.digest or command.last_line or f"{tag} is also {name}"
@@ -442,8 +443,8 @@ def name_conflict(here: Hosts, tag: str, name: str, repository: str, version: st
         host.load(asked)
         return [image.id if (image := host.value(fact)) else "" for fact in asked]
 
-    ((host, (image, current)),) = here.examine_checked(image_ids).items()
-    if image and current and image != current:
+    ((host, (image, named_image)),) = here.examine_checked(image_ids).items()
+    if image and named_image and image != named_image:
         return f"{host}: {name} and {tag} are different images"
     with Registry.of(here.site) as registry:
         try:
@@ -608,6 +609,7 @@ try() {{
 
 
 def _parse_commands(output: Output) -> list[DockerCommand]:
+    """Return the Docker commands that a script of `_build_client_script` ran, with status and output."""
     commands = []
     for line in values(output.stdout, "command"):
         name, status, content = line.split(" ", 2)

@@ -116,7 +116,7 @@ class Registry(HttpClient):
 
     @classmethod
     def of(cls, site: Site, *, timeouts: Timeouts | None = None) -> Registry:
-        """Return a client for the registry of a site. Raises SecretError and CertificateRefused."""
+        """Return a client for a site's registry, and activate its routes. Raises SecretError, CertificateRefused."""
         address = site.registry_address
         if address is None:
             raise ValueError("no host of the site has the role registry")
@@ -328,6 +328,7 @@ class Registry(HttpClient):
         return int(length) if length.isdecimal() else None
 
     def _blob_head(self, repository: str, digest: str) -> Answer | None:
+        """Return the answer to a HEAD request for a blob; None if the registry does not have it."""
         try:
             return self._request("HEAD", _blob_path(repository, digest))
         except NotFound:
@@ -474,13 +475,13 @@ class Registry(HttpClient):
                 "run registry:2.3.0 or later by its explicit tag; `latest` was version 1 until July 2016",
                 answer=error.answer,
             ) from error
-        named = registry_error(error, self.endpoint.url, method, path, self._auth.user)
-        if named is error:
+        specific = registry_error(error, self.endpoint.url, method, path, self._auth.user)
+        if specific is error:
             raise error
-        raise named from error
+        raise specific from error
 
     def _is_version_1(self, error: ServiceError) -> bool:
-        """Return whether a 404 without an error code came from a registry of version 1."""
+        """Return whether the registry has only API version 1. After a 404 without a code, this asks `/v1/_ping`."""
         answer = error.answer
         if not isinstance(answer, Answer) or answer.status != 404:
             return False
@@ -564,7 +565,7 @@ class _Cache(Generic[Result]):
         return content
 
     def get(self, digest: str, fetch: Callable[[], Result]) -> Result:
-        """Return the content of a digest. Call `fetch` if it is not stored."""
+        """Return the content of a digest. If it is not stored, call `fetch` and store the result, but no error."""
         with self._lock:
             stored = self._contents.get(digest)
             future = stored or self._add_entry(digest)
@@ -579,6 +580,7 @@ class _Cache(Generic[Result]):
         return future.result()
 
     def _add_entry(self, digest: str) -> Future[Result]:
+        """Store and return an unfinished future for `digest`. If the cache is full, drop its oldest entry first."""
         if len(self._contents) >= _CACHE_SIZE:
             del self._contents[next(iter(self._contents))]
         future = self._contents[digest] = Future()

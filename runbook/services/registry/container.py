@@ -66,6 +66,7 @@ class ContainerReport:
         return report if report.running else report._with_port_holders(reading)
 
     def _with_port_holders(self, reading: HostFacts) -> ContainerReport:
+        """Return a copy with the host's other containers and listening processes, or why they are unknown."""
         report = self
         try:
             report = replace(report, others=tuple(other for other in published(reading) if other.name != self.name))

@@ -132,7 +132,10 @@ class StorageDirectory:
         return self._hosts.site.having("registry")[0].name
 
     def read(self, registry: Registry) -> StoredFiles:
-        """List the files, or return why that is impossible. Raises ServiceError if the registry does not answer."""
+        """Reread the container's settings and return its files, or an empty result with `unavailable` set.
+
+        Raises ServiceError if the registry does not answer.
+        """
         try:
             served = set(next(registry.catalog()))
         except UnexpectedAnswer:  # from 2.5.1 on, one directory that cannot be read fails the catalog
@@ -147,7 +150,10 @@ class StorageDirectory:
         return files
 
     def damaged(self, files: StoredFiles, digests: Iterable[str]) -> set[str]:
-        """Return the blobs whose file has another SHA-256 or cannot be read. Raises HostUnreachable and StepFailed."""
+        """Hash these blobs on the host; return those whose file has another SHA-256 or cannot be read.
+
+        Blobs without a file are left out, and results are cached. Raises HostUnreachable and StepFailed.
+        """
         present = [(digest, files.blobs[digest]) for digest in sorted(files.blobs.keys() & set(digests))]
         unknown = [blob for blob in present if blob not in self._intact]
         step = "hash the registry's blobs"

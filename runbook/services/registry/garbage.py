@@ -179,19 +179,19 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
     """Parse the output of `dry_run_script`. Raises StepFailed and DryRunFailed, as `dry_run` does."""
     if output.error is not None:
         raise output.error
-    present = facts(output.stdout)
-    if present.get("running") != "true":
+    reported = facts(output.stdout)
+    if reported.get("running") != "true":
         raise StepFailed(f"{host}: the container {name} is not running", "run section 7.3: it starts the container")
-    if "unusable" in present:
-        message = f"{host}: `docker exec {name} registry --version` fails: {mask(present['unusable'])}"
+    if "unusable" in reported:
+        message = f"{host}: `docker exec {name} registry --version` fails: {mask(reported['unusable'])}"
         raise DryRunFailed(message, "restart the container; its image must have the program `registry` in its PATH")
-    features = present.get("can", "").split()
-    version = present.get("version", "").rpartition(" ")[2] or "of unknown version"
+    features = reported.get("can", "").split()
+    version = reported.get("version", "").rpartition(" ")[2] or "of unknown version"
     if "collect" not in features:
         return Garbage(
             host,
             refused=f"registry {version} has no garbage collection (added in {FIRST_VERSION})",
-            hint=f"run an image from {FIRST_VERSION} on; it can use {present.get('directory') or 'the same storage'}",
+            hint=f"run an image from {FIRST_VERSION} on; it can use {reported.get('directory') or 'the same storage'}",
         )
     if untagged and "untagged" not in features:
         return Garbage(
@@ -204,7 +204,7 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
             f"{host}: could not list the garbage: {mask(output.failure())}", "check the host, then repeat this command"
         )
     printed = output.stdout.partition("\nprinted\n")[2]
-    if present.get("status") != "0":
+    if reported.get("status") != "0":
         message = "\n".join(mask(printed + output.stderr).strip().splitlines()[-8:])
         if _EMPTY.search(message):  # nothing was ever pushed
             return Garbage(host)
@@ -358,6 +358,7 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         return f"collect garbage{', with images without a tag' if self.untagged else ''}"
 
     def read(self, client: Hosts) -> Garbage:
+        """Return the garbage of a dry run; none in verify mode. Raises StepFailed if it must not be collected."""
         garbage = dry_run(client, untagged=self.untagged)
         if garbage.refused:
             raise StepFailed(garbage.refused, garbage.hint)
@@ -371,6 +372,7 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         return garbage
 
     def plan(self, state: Garbage) -> Change | None:
+        """Return the gated change that removes the garbage; None if there is none."""
         if not state.digests:
             return None
         lines = [f"-manifest {digest}\n" for digest in state.manifests]
@@ -401,6 +403,7 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         return _ContentBefore({place: required[place] for place in existing}, needed.stored)
 
     def verify(self, client: Hosts, change: Change | None, applied: _ContentBefore | None) -> None:
+        """After a collection, check that no needed file or image is lost, and pull one image on a host."""
         if applied is None:
             return
         served, stored = applied
@@ -441,7 +444,9 @@ def _check_files_kept(hosts: Hosts, digests: frozenset[str]) -> CheckOutcome:
 
 
 def require_desired_container(registry_host: Hosts) -> list[str]:
-    """Raise StepFailed if the container differs from what section 7.3 requires, or cannot be recreated.
+    """Return the names of the container's settings that the parameters do not set, including allowed ones.
+
+    Raises StepFailed if the container differs from what section 7.3 requires, or cannot be recreated.
 
     Returns the names of its settings that the parameters do not describe, including those that they allow.
     """
@@ -515,6 +520,7 @@ class RunGarbageCollector(Step):
         return f"{BEATING}{_find_config(self.container)}out=$({command}) || exit 1\n{listing}\n"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Return the change for the dry run's output, or None. Raises StepFailed for garbage not `approved`."""
         blobs, manifests = set(_BLOB.findall(state)), set(_MANIFEST.findall(state))
         if not blobs and not manifests:
             return None

@@ -73,6 +73,7 @@ def own_failure(registry: Registry, error: ServiceError) -> str:
 
 
 def _has_manifest(registry: Registry, files: StoredFiles, name: ImageName) -> bool:
+    """Return whether the files or the registry have the manifest of `name`, even a damaged one."""
     try:
         return files.links_manifest(*name) or registry.find_digest(*name) is not None
     except RequestMalformed:

@@ -163,6 +163,7 @@ class RegistrySettings:
 
 
 def _parse_yaml(text: str) -> Any:
+    """Return the value of a YAML text with all scalars as strings; the text itself if it is invalid."""
     try:
         return yaml.load(text, yaml.BaseLoader)
     except yaml.YAMLError:  # its message quotes the text, which may be a secret

@@ -11,7 +11,7 @@ from runbook.services.registry.client import Registry
 
 @question
 def is_read_only(cluster: ClusterReading) -> bool:
-    """Return whether the registry refuses writes. Raises ServiceError if it does not answer, and SecretError."""
+    """Return whether the registry refuses writes, and record if it answered. Raises ServiceError, SecretError."""
     timeouts = Timeouts(read=cluster.patience) if cluster.patience else None
     host = cluster.site.having("registry")[0].name
     try:

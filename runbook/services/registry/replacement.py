@@ -143,11 +143,11 @@ class RegistryContainer(ServiceContainer):
         if settings.unknown:
             return step
         environment, volumes, managed = dict(step.environment), dict(step.volumes), set(step.managed)
-        loses_file = self._loses_config_file(inspected, settings, host)
+        loses_config = self._loses_config_file(inspected, settings, host)
         has_effect = environment.get(DELETE_ENABLED) == str(settings.deletes).lower()
-        if has_effect and not loses_file and DELETE_ENABLED not in current:
+        if has_effect and not loses_config and DELETE_ENABLED not in current:
             del environment[DELETE_ENABLED]
-        if ROOT_VARIABLE in current or (loses_file and settings.root != STORAGE):
+        if ROOT_VARIABLE in current or (loses_config and settings.root != STORAGE):
             environment[ROOT_VARIABLE] = current.get(ROOT_VARIABLE, settings.root)
         implied = {"command"} if settings.mount_of(settings.file) else set()  # another image may read another file
         mount = settings.mount_of(settings.root)
@@ -163,7 +163,7 @@ class RegistryContainer(ServiceContainer):
         )
 
     def _with_access_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings) -> RegistryContainer:
-        """Return a copy of this step that removes TLS and users only where the runbook has set them."""
+        """Return a copy that may remove only the runbook's own TLS and login settings, and keeps other logins."""
         current, environment, removable = variables(inspected["Config"]), self.environment, {READ_ONLY}
         users = {name: value for name, value in current.items() if name.startswith("REGISTRY_AUTH")}
         if users.items() <= USERS.items() and not settings.configured.get("auth"):
@@ -178,6 +178,7 @@ class RegistryContainer(ServiceContainer):
         return replace(self, environment=environment, managed=frozenset(managed))
 
     def _uses_data_dir(self, settings: RegistrySettings, host: HostFacts) -> bool:
+        """Return whether the container keeps its images in `registry.data_dir`, perhaps through a link."""
         if settings.directory is None or not self._data_dir:
             return False
         if settings.directory == self._data_dir:
@@ -200,9 +201,9 @@ class RegistryContainer(ServiceContainer):
             raise StepFailed(settings.problem, hint)
         hint = f"copy it to the host (docker cp {settings.container}:{settings.file} .), and mount it in the container"
         self._refuse_lost_files(inspected, settings, host, hint)
-        own = _list_unofficial_settings(settings)
-        if own and self._loses_config_file(inspected, settings, host):
-            message = f"{settings.file} of the current image sets {', '.join(own)}, which {self.image} may lack"
+        unofficial = _list_unofficial_settings(settings)
+        if unofficial and self._loses_config_file(inspected, settings, host):
+            message = f"{settings.file} of the current image sets {', '.join(unofficial)}, which {self.image} may lack"
             raise StepFailed(message, hint)
 
     def _refuse_lost_files(

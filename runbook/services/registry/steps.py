@@ -177,6 +177,7 @@ class Htpasswd(EditedFile):
         return f"user {self.user} in {self.path}"
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that sets the user's password, mode 0600 and owner root; None if all three are right."""
         present = self.present(host)
         if present is not None and present.size > CONTENT_CAP:
             raise StepFailed(f"{self.path} is larger than {CONTENT_CAP} bytes", "check the file; nothing was changed")
@@ -248,9 +249,10 @@ class RestartIfFilesNewer(Restartable):
         return (DockerInfo(), InspectedContainer(self.container), *file_times(self.paths))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        later = once_docker_answers("restart if its files are newer", host, "")
-        if later and later.uncertain:
-            return later
+        """Return a gated restart if one of `paths` is newer than the container's start, or pending; else None."""
+        deferred = once_docker_answers("restart if its files are newer", host, "")
+        if deferred and deferred.uncertain:
+            return deferred
         container = named_container(host, self.container)
         if container is None:
             return None  # does not exist yet, and will read the files when it starts
@@ -317,13 +319,13 @@ def _build_insecure_registry_steps(address: str, trust: Trust, *, insecure: bool
     are kept, except the registry's earlier address (same host, different port), which is the last entry of the
     runbook's own drop-in.
     """
-    bom = version_numbers(trust.version) >= _BOM
+    reads_bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
     others = _select_kept_dropin_entries(address, trust, insecure)
     if not trust.flags:
-        return _build_daemon_json_step(address, trust, others, insecure, bom), *without_dropin
+        return _build_daemon_json_step(address, trust, others, insecure, reads_bom), *without_dropin
     # Docker does not start with the option in both places. So use the command line, and remove the key.
-    without_key = JsonMembers(SETTINGS, {KEY: None}, bom=bom)
+    without_key = JsonMembers(SETTINGS, {KEY: None}, bom=reads_bom)
     if further := _list_added_registries(address, trust, others, insecure):
         return without_key, Directory(_DROPIN_DIRECTORY), File(DROPIN, dropin_content(trust.command, further))
     return without_key, *without_dropin
@@ -430,12 +432,12 @@ class DockerWithTrust(docker_steps.DockerUnit):
             return None
         docker = docker_restart.DockerRestart.of(host)
         workload = Workload.of(host).ended(docker.next_restores)
-        foreseen = _describe_restart(self.tasks.describe(workload)) if self.tasks else ""
-        if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
-            return self._plan_before_first_start(host, pending).with_gate(docker_steps.RESTART, foreseen)
+        planned_consequence = _describe_restart(self.tasks.describe(workload)) if self.tasks else ""
+        if planned_consequence and self.foresees and is_configured_later and not workload.docker_runs:
+            return self._plan_before_first_start(host, pending).with_gate(docker_steps.RESTART, planned_consequence)
         step = self._with_gate_for(workload)
         if self._expects_other_tasks(pending):
-            step = replace(self, gate=docker_steps.RESTART, consequence=foreseen)
+            step = replace(self, gate=docker_steps.RESTART, consequence=planned_consequence)
         change = PackagedDaemon.plan_on(step, host, pending)
         is_up = self.unit_on(host).sub != "auto-restart"  # between two crashes there is no process to signal
         if change is None or "restart" not in change.actions:
@@ -444,8 +446,10 @@ class DockerWithTrust(docker_steps.DockerUnit):
             change = change.listing(self.tasks.others(workload).listing)
         if change.actions == ("restart",) and is_up and self._can_reload(pending):
             return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
-        if foreseen and step.gate:
-            change = replace(change, foreseen_consequence=change.consequence.replace(step.consequence, foreseen))
+        if planned_consequence and step.gate:
+            change = replace(
+                change, foreseen_consequence=change.consequence.replace(step.consequence, planned_consequence)
+            )
         if DROPIN in pending:
             return docker.rewriting(DROPIN, change, self._is_own)
         return docker.guarded(change, self._is_own)
@@ -481,6 +485,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
         return replace(self, gate=None, consequence="")
 
     def script(self, change: Change) -> str:
+        """Return the sh text of the start or restart; for a reload, a SIGHUP and a wait for the new list."""
         if change.actions != ("reload",):
             return (REMEMBER if "restart" in change.actions else "") + super().script(change)
         entry = next((entry for entry in self.trust.listed or () if covers(entry, self.registry)), self.registry)
@@ -491,6 +496,10 @@ class DockerWithTrust(docker_steps.DockerUnit):
         return _RELOAD.format(negation="!" if self.secure else "", entry=quote(f'"{entry}"'))
 
     def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        """Return the files for which Docker must reload or restart: pending ones, or those that it has not loaded.
+
+        If Docker reports its insecure registries, these decide; otherwise the times of files and its command line do.
+        """
         changing = [path for path in self.restart_if_newer if path in pending]
         if changing and not isinstance(host[DockerInfo()], Found):
             return changing

@@ -58,6 +58,7 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
         return f"delete {image_reference(self.repository, self.reference)}"
 
     def read(self, client: Registry) -> ImageUse | None:
+        """Return the image with its tags, its indexes and its users in the cluster; None if it does not exist."""
         digest = client.find_digest(self.repository, self.reference)
         if digest is None:
             return None
@@ -79,6 +80,7 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
         return tuple(describe_use(image.name, users) for image in images if digest in image.required)
 
     def plan(self, state: ImageUse | None) -> Change | None:
+        """Return the gated deletion with the tags that it affects, or None. Raises StepFailed if it is in use."""
         if state is None:
             return None
         if state.used:
@@ -111,6 +113,7 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
         client.delete(self.repository, change.observed)
 
     def verify(self, client: Registry, change: Change | None, applied: object) -> None:
+        """Raise StepFailed if the registry still has the deleted digest or one of its tags."""
         if change is None:
             return
         left = [tag for tag in client.tags(self.repository, missing_ok=True) if tag in change.actions]
@@ -151,6 +154,7 @@ class TagImage(ApiStep[Registry, tuple[str, str | None]]):
         return client.digest(self.repository, self.reference), client.find_digest(self.to, self.tag)
 
     def plan(self, state: tuple[str, str | None]) -> Change | None:
+        """Return the gated change that creates or moves the tag; None if it refers to the image already."""
         image, current = state
         if current == image:
             return None

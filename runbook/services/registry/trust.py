@@ -129,6 +129,7 @@ class Trust(DaemonState):
 
 
 def _read_dropin_entries(host: HostFacts) -> tuple[str, ...] | None:
+    """Return the insecure registries that the runbook's drop-in adds; None if the host has no such file."""
     text = text_of(host, DROPIN)
     if text is None:
         return None

@@ -137,6 +137,7 @@ class RegistryWeb(Chapter):
         return self.check(claim, lambda: probe(hosts), deadline)
 
     def _probe_pages(self, hosts: Hosts) -> CheckOutcome:
+        """Request the start page of each web UI, and return a passed outcome. Raises ServiceError if one fails."""
         answers = []
         for host in hosts:
             with web_ui(self.site, host) as endpoint:
@@ -144,6 +145,7 @@ class RegistryWeb(Chapter):
         return CheckOutcome(True, "; ".join(answers))
 
     def _compare_listings(self, hosts: Hosts) -> CheckOutcome:
+        """Compare each web UI's list with the registry; return the first failure, or else the first outcome."""
         outcomes = (checks.lists_registry(self.site, host) for host in hosts)
         first = next(outcomes)
         return next((outcome for outcome in (first, *outcomes) if not outcome.holds), first)

@@ -95,11 +95,11 @@ def _split_block(text: str) -> tuple[str, str]:
 def discarding(rules: Iterable[Statement], program: str) -> Statement | None:
     """Return the first statement that discards all lines of a program; None if no statement does."""
     matches: bool | None = False
-    excluded = False
+    is_other_programs_block = False
     for rule in rules:
         text = rule.text
         if block := re.fullmatch(r"!([+-]?)(\S+)", text):  # BSD notation: the next rules apply to these programs
-            excluded = block[2] != "*" and ((program in block[2].split(",")) is (block[1] == "-"))
+            is_other_programs_block = block[2] != "*" and ((program in block[2].split(",")) is (block[1] == "-"))
             continue
         if text.startswith("&"):
             action = text[1:].strip()
@@ -119,7 +119,7 @@ def discarding(rules: Iterable[Statement], program: str) -> Statement | None:
             return rule
         else:
             continue
-        if matches and not excluded and _DISCARD.fullmatch(action):
+        if matches and not is_other_programs_block and _DISCARD.fullmatch(action):
             return rule
     return None
 

@@ -10,7 +10,9 @@ from runbook.steps.images import Image
 
 
 def image_step(site: Site, key: str) -> Image:
-    """Return the step for the declared image `key`. Raises ParameterError if there is none.
+    """Return the step for the image `key`, irreplaceable if it is MySQL's and its tag has no minor version.
+
+    Raises ParameterError if it is not declared.
 
     A tag such as `mysql:8` may move to another minor version. The deployed app names the tag, so its next task would
     convert the data, without a deployment that could be refused.

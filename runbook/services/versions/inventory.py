@@ -99,6 +99,7 @@ def _has_default_work_dir(host: HostFacts) -> bool:
 
 
 def _read_slave_program(host: HostFacts) -> str:
+    """Return the program that the slave's unit starts, such as `mesos-agent`; empty if the unit does not show it."""
     unit = host.value(Unit(_UNITS["mesos_slave"])) or NO_UNIT
     names = re.findall(r"mesos-init-wrapper ([a-z]+)", unit.properties.get("ExecStart", ""))
     return f"mesos-{names[-1]}" if names else ""

@@ -84,7 +84,7 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
 
 
 def _may_differ(component: Component, kept: str, target: str) -> bool:
-    """Return whether a host may keep its version beside others with `target`, as in the middle of an upgrade."""
+    """Return whether a host may stay at `kept` while others get `target`: Docker always, else if one hop apart."""
     return component is Component.DOCKER or Hop(component, target, kept).refusal is None  # engines are independent
 
 
@@ -94,12 +94,16 @@ def _name_slave_program(site: Site, version: str) -> str:
 
 def _find_hosts_to_upgrade_first(inventory: Inventory, role: Role, target: str = "") -> Iterator[tuple[str, Refusal]]:
     """Yield each host that must run Mesos `target` (default: its desired one) before `role`, with a refusal."""
-    for host, earlier, versions in inventory.of(Component.MESOS):
-        version = versions.in_effect(earlier)
+    for host, other_role, versions in inventory.of(Component.MESOS):
+        version = versions.in_effect(other_role)
         mesos = target or inventory.site.on(host).mesos.version
-        if earlier in _BEFORE.get(role, ()) and version and (not version_numbers(version) or is_older(version, mesos)):
-            cause = f"its {earlier} has {version}, and must run Mesos {mesos} first"
-            hint = f"apply {_SECTIONS[earlier]} to all its hosts first"
+        if (
+            other_role in _BEFORE.get(role, ())
+            and version
+            and (not version_numbers(version) or is_older(version, mesos))
+        ):
+            cause = f"its {other_role} has {version}, and must run Mesos {mesos} first"
+            hint = f"apply {_SECTIONS[other_role]} to all its hosts first"
             if host.read_only:
                 hint = "upgrade this read-only host by other means first"
             elif inventory.desired(host.name, Component.MESOS) != mesos:
@@ -108,6 +112,7 @@ def _find_hosts_to_upgrade_first(inventory: Inventory, role: Role, target: str =
 
 
 def _find_too_old_mesos(inventory: Inventory, marathon: str) -> Iterator[tuple[str, Refusal]]:
+    """Yield each master's or slave's host whose Mesos is too old for the version `marathon`, with the refusal."""
     for host, role, versions in inventory.of(Component.MESOS):
         if refusal := conflict(Component.MARATHON, marathon, {Component.MESOS: versions.in_effect(role)}):
             yield host.name, refusal

@@ -92,6 +92,7 @@ def _find_components_to_install(site: Site, host: HostParameters, versions: Host
 
 
 def _find_newest_docker(site: Site, facts: HostFacts) -> Offer:
+    """Ask yum for the newest Docker; if that fails, return an offer without a version and with the cause."""
     try:
         return yum.newest(facts, site.docker.package, site.saved_software)
     except FactUnknown as error:
@@ -135,13 +136,13 @@ def review(
     site = site.on(host)
     own = Inventory(site, {host.name: survey.versions})
     hops, refusals = pending(own), [*_find_refusals(site, host, survey, own)]
-    way = f"route: {'; '.join(route(cluster))}" if hops else ""
+    route_text = f"route: {'; '.join(route(cluster))}" if hops else ""
     for component, refusal in dict.fromkeys(refusals):
-        evidence = f"{refusal.cause}; {way}" if component in hops.keys() - survey.refusals else refusal.cause
+        evidence = f"{refusal.cause}; {route_text}" if component in hops.keys() - survey.refusals else refusal.cause
         yield Finding(host.name, component, evidence, refusal.hint, Severity.PROBLEM)
     if hops and not refusals:
         hint = "review the plan, and approve its gates"
-        yield Finding(host.name, f"upgrade of {', '.join(hops)}", way, hint, Severity.WARNING)
+        yield Finding(host.name, f"upgrade of {', '.join(hops)}", route_text, hint, Severity.WARNING)
     yield from _warn_of_other_zookeeper(site, host, survey)
     for component, version in _list_image_versions(site, host):
         if component is Component.MARIADB and (untried := unsupported(component, version)):
@@ -185,8 +186,8 @@ def _find_refusals(
     for component in _list_packaged_components(host):
         for refusal in _find_package_refusals(site, host, survey, own, component):
             yield component, refusal
-    is_proved = survey.has_slave and Component.MESOS not in survey.installs(site, host)
-    if lacks_cgroups(site, host.roles, versions) and not is_proved:
+    has_working_slave = survey.has_slave and Component.MESOS not in survey.installs(site, host)
+    if lacks_cgroups(site, host.roles, versions) and not has_working_slave:
         yield Component.MESOS, CGROUP_V2
     others = [pair for pair in _list_image_versions(site, host) if pair[0] is not Component.MARIADB]
     if "zookeeper" in host.roles:
@@ -245,6 +246,7 @@ def _find_zookeeper_version(site: Site, survey: VersionSurvey) -> str:
 
 
 def _warn_of_other_zookeeper(site: Site, host: HostParameters, survey: VersionSurvey) -> Iterator[Finding]:
+    """Yield a warning if a member's ZooKeeper, installed or to be installed, is not `zookeeper.version`."""
     expected, installed = site.zookeeper.version, _find_zookeeper_version(site, survey)
     if "zookeeper" not in host.roles or not expected or not version_numbers(expected):
         return

@@ -213,14 +213,18 @@ def registry_notes(current: str, desired: str) -> list[str]:
     """
     if current == desired:
         return []
-    old, new = (version_of_tag(tag) for tag in (current, desired))
-    refuse(unsupported(Component.REGISTRY, new) if of_image(desired) else None)
-    if current and not (old and new) and not (line(new) >= (2, 7) or () < line(old) < (2, 7)):
+    old_version, new_version = (version_of_tag(tag) for tag in (current, desired))
+    refuse(unsupported(Component.REGISTRY, new_version) if of_image(desired) else None)
+    if (
+        current
+        and not (old_version and new_version)
+        and not (line(new_version) >= (2, 7) or () < line(old_version) < (2, 7))
+    ):
         cause = f"cannot tell whether {desired} reads the data of {current}: a tag has no version"
         raise StepFailed(cause, "tag the image with its version, such as 2.8.2, or remove the old container by hand")
-    if not (old and new):
+    if not (old_version and new_version):
         return []
-    hop = Hop(Component.REGISTRY, old, new)
+    hop = Hop(Component.REGISTRY, old_version, new_version)
     refuse(hop.refusal)
     return hop.notes
 

@@ -91,6 +91,7 @@ class MesosPackage(Package):
         return change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return those of an upgrade, in the role of a master if `host` has one, and else of a slave."""
         is_master = any(master.name == host for master in self.order.site.having("mesos_master"))
         return _list_upgrade_preconditions(
             self.order if is_master else replace(self.order, role="mesos_slave"), host, change
@@ -129,6 +130,7 @@ class MarathonPackage(Rpm):
         return _list_upgrade_preconditions(self.order, host, change)
 
     def script(self, change: Change) -> str:
+        """Return the sh text that installs the RPM file, after checking that it contains `version`."""
         message = quote(f"{self.file.name} does not contain marathon.version {self.version}, but")
         return (
             f"v=$(rpm -qp --qf '%{{VERSION}}-%{{RELEASE}}' {quote(self._remote)} 2>/dev/null)\n"
@@ -137,6 +139,7 @@ class MarathonPackage(Rpm):
         )
 
     def _options(self, change: Change) -> str:
+        """Return rpm's options, with `--nopreun` for an upgrade whose old package would stop and disable Marathon."""
         # The script is the installed package's. That has the same minor version, because other hops are refused.
         if "replace" in change.actions and self.version in _STOPS_IN_PREUN:
             return f"{super()._options(change)} --nopreun"

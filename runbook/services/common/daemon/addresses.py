@@ -48,6 +48,7 @@ class _UrlDirectory(Directory):
     """The directory of /etc/mesos/zk. A host that stays without that file does not need it."""
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the directory's change; None also if it is missing and `as_found` accepts a missing URL file."""
         if host.value(PathStatus(self.path)) is None and host.as_found.accepts(f"file {ZK_FILE}", "absent"):
             return None
         return super().plan_on(host, pending)
@@ -103,6 +104,7 @@ def _build_unprivileged_login(host: HostParameters) -> Login:
 
 
 def _read_machine_report(resolver: str, login: Login, names: tuple[str, ...]) -> MachineReport | None:
+    """Log in to the host `resolver`, and return its report with `names` resolved; None on any error."""
     try:
         with closing(SshSession(resolver, login)) as session:
             return MachineReport.read(host_facts(session, Mode.APPLY), names)

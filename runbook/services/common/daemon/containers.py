@@ -158,9 +158,11 @@ def refuse_containers(
 
     Hosts that do not answer are left to the caller's steps.
     """
-    own = {host.name: [role for role in roles if role in host.roles] for host in hosts}
+    roles_by_host = {host.name: [role for role in roles if role in host.roles] for host in hosts}
     causes = []
-    for name, answer in hosts.examine(lambda host: daemon_containers(hosts.site, host, own[host.name])).items():
+    for name, answer in hosts.examine(
+        lambda host: daemon_containers(hosts.site, host, roles_by_host[host.name])
+    ).items():
         if not isinstance(answer, Unknown):
             causes += [f"{name}: {container}" for container in answer.values()]
         elif hosts.mode is Mode.APPLY and isinstance(answer.error, FactUnknown):
@@ -213,15 +215,15 @@ def _find_idle_container(site: Site, host: HostFacts, role: Role) -> DaemonConta
 
 
 def _list_similar_containers(host: HostFacts, role: Role) -> list[DaemonContainer]:
-    """Return the containers with the daemon's name or image, except tasks and those in which it runs."""
+    """Return the containers with the daemon's name or image, except Mesos tasks and those running the daemon."""
     listed = host.value(AllContainers()) or ()
     image = _build_image_pattern(role)
     similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
-    others = {container.name for container in running_daemons(host, [role])}
+    with_daemon = {container.name for container in running_daemons(host, [role])}
     return [
         DaemonContainer(role, details.name, details)
         for details in host.existing(InspectedContainer(row.id) for row in similar)
-        if details.is_reachable and SANDBOX not in details.environment and details.name not in others
+        if details.is_reachable and SANDBOX not in details.environment and details.name not in with_daemon
     ]
 
 

@@ -351,7 +351,7 @@ def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChang
 
 
 def _refuse_identity_change(role: DaemonRole, change: SettingChange) -> None:
-    """Raise StepFailed if the setting is listed as `Cost.IDENTITY`, unless this change of it is harmless."""
+    """Raise StepFailed if the setting has `Cost.IDENTITY`, unless both values are its default or `unless` holds."""
     row = row_of(role, change.name)
     if row and row.cost is Cost.IDENTITY and not _is_harmless(role, row, change):
         origin = f" ({change.after.origin})" if change.after else ""

@@ -62,7 +62,7 @@ class StrayDaemons(FactStep, ReportOnlyStep):
 
 @dataclass(frozen=True)
 class DaemonPaths(SafePaths):
-    """The paths of the daemon with the unit `name`, and everything in the `directories` from which it reads flags.
+    """Corrects unsafe owners and modes of the paths of the unit `name`, and of all in its `directories` of flags.
 
     The user as which the unit runs is accepted as an owner: it could not write to a directory that was given to root.
     """
@@ -74,6 +74,7 @@ class DaemonPaths(SafePaths):
         return (*super().needed_facts, Unit(self.name), *map(FileTree, self.directories))
 
     def _files(self, host: HostFacts) -> list[HostFile]:
+        """Return the paths of the base class, and the entries of `directories` except links and hidden files."""
         entries = [entry for tree in host.existing(map(FileTree, self.directories)) for entry in tree]
         links = tuple(f"{entry.path}/" for entry in entries if entry.is_link)  # what they lead to is not the daemon's
         own = [entry for entry in entries if not f"{entry.path}/".startswith(links) and not entry.name.startswith(".")]

@@ -267,7 +267,7 @@ class FlagSource(Packaging):
         yield from (self.variable(name, value, shell.places[name]) for name, value in shell.variables.items())
 
     def placed(self, name: str, value: str | None, current: ConfiguredFlag | None, launch: Launch) -> Edit | None:
-        """Return the edit of the setting's home or of the last file of variables; None if neither beats `current`."""
+        """Return the edit of the setting's `home` or the last file of variables; None if `current` would still win."""
         home = self.home(name, value)
         if current is None or current.origin.rstrip("/") == home.origin:
             return home
@@ -342,9 +342,9 @@ class ForeignUnit(Packaging):
         units = self._list_overridden_unit_files(launch)
         if current and not (current.variable and current.path in units):
             return None
-        later = (text for path, text in launch.files.items() if path not in (*units, *source.defaults))
+        later_texts = (text for path, text in launch.files.items() if path not in (*units, *source.defaults))
         resets = re.compile(rf"(?m)^[^#\n]*((?<![{{$\w]){edit.variable}\b|^Environment=\s*$)")
-        return None if any(map(resets.search, later)) else edit
+        return None if any(map(resets.search, later_texts)) else edit
 
     def _list_overridden_unit_files(self, launch: Launch) -> list[str]:
         """Return the files of the unit that the runbook's drop-in overrides, and that drop-in itself."""

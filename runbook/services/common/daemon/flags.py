@@ -175,10 +175,10 @@ class Flags:
         """The flags of the process, or those of the next start if none runs. Raises StepFailed if they are unknown."""
         if not self.running:
             self.require_known()
-        alike = {
+        agreeing = {
             name: flag for name, flag in self.upcoming.items() if not self.running or self._has_running_value(flag)
         }
-        return {name: flag for name, flag in {**self.running, **alike}.items() if flag.is_flag}
+        return {name: flag for name, flag in {**self.running, **agreeing}.items() if flag.is_flag}
 
     def after(self, edits: Iterable[Edit]) -> Flags:
         """Return a copy whose next start has these edits. Nothing is written."""

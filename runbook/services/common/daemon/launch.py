@@ -221,7 +221,10 @@ class LaunchQuery:
     def _read_unit_launch(
         self, host: HostFacts, unit: str, running: ProcessDetails | None, texts: Mapping[str, str]
     ) -> Launch:
-        """Return a launch without a process, from a unit's files and the `file://` values of `running` and `texts`."""
+        """Return a `Launch` with the unit's files and next start, but no process.
+
+        The files that `running` and `texts` name as `file://` values are read too.
+        """
         fragment, drop_ins = _find_unit_files(host, unit)
         drop_ins = [path for path in drop_ins if path != self.without]
         paths = (*fragment, *drop_ins)
@@ -390,6 +393,7 @@ def _split_unit_line(host: HostFacts, line: str) -> list[str]:
 
 
 def _dump_command_and_environment(process: ProcessDetails | None) -> dict[str, str]:
+    """Return `{"/proc/PID": text}`, with a line for each argument and variable; empty without a process."""
     if process is None:
         return {}
     words = [*process.arguments, *(f"{name}={value}" for name, value in process.environment.items())]

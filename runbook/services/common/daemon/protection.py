@@ -63,6 +63,7 @@ class Protection:
     def _from_parameters(
         cls, https: bool, ca: Path | None, credentials: SecretReference | None, peers: Iterable[str]
     ) -> Protection:
+        """Return a `Protection` with the secret `credentials` resolved. Raises SecretError."""
         if credentials is None:
             return cls(https, ca)
         return cls(https, ca, credentials.resolve_login(), frozenset(peers))
@@ -117,6 +118,7 @@ class AsksForCredentials(FactStep, ReportOnlyStep):
         return self.flags.needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return None. Raises StepFailed unless the files or the declared settings turn on one of `names`."""
         flags = Flags.read(self.flags, host)
         flags.require_known()
         # What only the process has does not count: its file may be gone.
@@ -184,6 +186,7 @@ class _OpenUrl(File):
     as_found: bool = False
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the file's change; None if `as_found` keeps it. Raises StepFailed if it would lose credentials."""
         if self.as_found and _is_as_found(host, self.path, self._bytes.decode().strip()):
             return None
         present = host.value(self._file)
@@ -204,6 +207,7 @@ class _PrivateUrl(Lines):
         return f"file {self.path}"
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that writes the URL; None if the file has it, or `as_found` keeps the file as it is."""
         ((_, url),) = self.lines
         if self.as_found and _is_as_found(host, self.path, url):
             return None
@@ -225,6 +229,7 @@ class UrlVariables(Lines):
     parameters: tuple[tuple[str, str], ...] = ()
 
     def _edited(self, before: bytes) -> bytes:
+        """Return the content with the new lines. Raises StepFailed if a variable would lose its credentials."""
         after = super()._edited(before)
         for name, parameter in self.parameters:
             has_digest = re.compile(rf"(?m)^\s*(export\s+)?{name}=.*{DIGEST.pattern}".encode()).search

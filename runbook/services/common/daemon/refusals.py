@@ -81,7 +81,10 @@ def unless_refused(
 
 
 def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, FlagSource]) -> dict[str, StepFailed]:
-    """Return why daemons must not be changed, by host name. Declared flags that one host refuses stop all hosts."""
+    """Return why daemons must not be changed, by host name. This may query the hosts and ZooKeeper.
+
+    A declared flag that one host refuses stops all hosts; a move to another znode stops those whose daemon is down.
+    """
     read = [host for host in hosts.selected() if host.name in daemons and not daemons[host.name].launch.problem]
     seen = {host.name: seen_from(hosts.site, host, daemons[host.name]) for host in read}
     if declaring := [name for name, flags in seen.items() if flags.declared]:
@@ -90,8 +93,8 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
             if answer is not None:
                 message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
                 return dict.fromkeys(daemons, StepFailed(f"on {name}: {message}", hint))
-    moved = refusal_of_cluster(hosts, daemons, others)
-    return {name: moved for name, flags in daemons.items() if moved and flags.launch.process is None}
+    znode_refusal = refusal_of_cluster(hosts, daemons, others)
+    return {name: znode_refusal for name, flags in daemons.items() if znode_refusal and flags.launch.process is None}
 
 
 def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple[str, str | None] | None:
@@ -99,13 +102,13 @@ def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tup
     flags = daemons[host.name]
     try:
         new = _select_new_flags(flags)
-        known = flags.source.switches(host, flags.launch) if new else {}
-        if known is not None:
-            _require_accepted(new, known, flags, host)
+        is_switch = flags.source.switches(host, flags.launch) if new else {}
+        if is_switch is not None:
+            _require_accepted(new, is_switch, flags, host)
         edits = edits_for(flags.declared, flags)
         if not flags.running and flags.source.role != "mesos_slave":
             _require_identity_of_others(edits, flags, daemons)
-        if known is None and flags.launch.process:
+        if is_switch is None and flags.launch.process:
             return f"could not ask {flags.source.unit} for its flags: it is not on the PATH", "link it to /usr/sbin"
     except StepFailed as error:
         return error.message, error.hint
@@ -113,7 +116,7 @@ def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tup
 
 
 def _select_new_flags(flags: Flags) -> dict[str, Setting]:
-    """Return the declared flags with which the daemon does not run yet."""
+    """Return the declared flags, without variables and removals, whose value the process does not have yet."""
     return {
         name: setting
         for name, setting in flags.declared.items()

@@ -64,6 +64,7 @@ def same_znode(host: HostParameters | None, url: str, other: str) -> bool:
 
 
 def _resolve_machines(host: HostParameters, names: Sequence[str]) -> set[str]:
+    """Return the addresses of `names` on `host`. A loopback name stands for the address of `host` itself."""
     return {
         _resolve_name(host, host.address) if is_relative(name) else _resolve_name(host, name, names) for name in names
     }

@@ -146,11 +146,13 @@ class Shell:
             self._assign_variable(f"{variable}=${{{variable}:-{default}}}", place, certain, exports=False)
 
     def _source_or_forget(self, path: str, certain: bool, depth: int) -> None:
+        """Apply the file `path` as `source` does. If it was not read, all variables first become `UNKNOWN`."""
         if path not in self.files and path not in self.absent:
             self._mark_all_unknown()
         self.source(path, certain, depth)
 
     def _unset_variables(self, names: Sequence[str], place: str, certain: bool) -> None:
+        """Remove these variables; if the command is not `certain` to run, set them to `UNKNOWN` instead."""
         if not certain:
             self._mark_unknown(filter(str.isidentifier, names), place)
             return
@@ -158,6 +160,7 @@ class Shell:
             self.variables.pop(name, None)
 
     def _apply_set_options(self, options: Sequence[str]) -> None:
+        """Apply `set`: `--` makes the arguments `UNKNOWN`; `-a` and `+a` switch the export of all variables."""
         if "--" in options:
             self._arguments = [UNKNOWN] * 9
             return
@@ -167,7 +170,7 @@ class Shell:
     def _record_command(
         self, command: list[str], assignments: Sequence[str], place: str, certain: bool, depth: int
     ) -> None:
-        """Store a command that may be the daemon in `self.command`, and export the `assignments` before it."""
+        """Store a possible daemon in `self.command`, and export `assignments`. After `exec` the script has ended."""
         if command[0] in _NO_DAEMONS or command == ["exec"]:
             return
         self._replaced = command[0] == "exec"

@@ -101,8 +101,8 @@ def _refuse_other_znodes(values: Mapping[str, str | None], flags: Flags) -> None
         if url is None:  # as found: the start script takes it from ZK_FILE
             continue
         upcoming = flags.next_value(name) or ""
-        is_written = without_digest(upcoming) != without_digest(url) and not _is_same_value(name, upcoming, url, flags)
-        ZnodeFlag(flags, name, url).require_same(changes=is_written)
+        changes_url = without_digest(upcoming) != without_digest(url) and not _is_same_value(name, upcoming, url, flags)
+        ZnodeFlag(flags, name, url).require_same(changes=changes_url)
 
 
 def _refuse_incomplete_pairs(declared: set[str], written: Flags) -> None:

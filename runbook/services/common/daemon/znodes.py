@@ -38,7 +38,7 @@ _NAMED = 3
 
 
 def is_other(url: str, desired: str, host: HostParameters | None) -> bool:
-    """Return whether `url` names another znode than `desired` when `host` resolves their names."""
+    """Return whether `url` names another znode than `desired`. The package's default counts only by its path."""
     path = znode_path(url)
     if path is None or (url == _SHIPPED and path == znode_path(desired)):
         return False
@@ -140,6 +140,7 @@ def refusal_of_move(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> StepFai
 
 
 def _read_znode_flags(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> list[ZnodeFlag]:
+    """Read the daemons of `sources` on all hosts with their roles, and return their flags that name a znode."""
     flags: list[ZnodeFlag] = []
     for role, source in sources.items():
         members = replace(hosts, members=tuple(hosts.site.having(role)))
@@ -148,6 +149,7 @@ def _read_znode_flags(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> list[
 
 
 def _list_znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[ZnodeFlag]:
+    """Yield each flag of these daemons that names a znode, with the URL that the parameters give it."""
     urls = {MESOS: site.mesos_zk, MARATHON: site.marathon_zk}
     for host in site.hosts:
         if host.name in daemons:
@@ -156,6 +158,7 @@ def _list_znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[Znod
 
 
 def _find_first_refusal(site: Site, flags: Sequence[ZnodeFlag], *, moves: bool = False) -> StepFailed | None:
+    """Return the error that forbids the desired znode of Mesos, or else that of Marathon; None without one."""
     for parameter in (MESOS, MARATHON):
         group = [flag for flag in flags if flag.parameter == parameter]
         if refusal := _find_znode_refusal(site, parameter, group, moves=moves):

@@ -295,7 +295,7 @@ class Endpoint(HttpClient):
     def _open_response(
         self, method: str, url: str, pause: float | None = None, **content: Any
     ) -> Iterator[BaseHTTPResponse]:
-        """Send one request and yield the response, its body unread. Library exceptions become named errors."""
+        """Send one request, recorded if it writes, and yield the unread response. Failures raise named errors."""
         auth = self._auth if self._may_send_credentials(urlsplit(url)) else None
         silence = pause or self.timeouts.read
         try:
@@ -372,6 +372,7 @@ class Endpoint(HttpClient):
         return Answer(redact_url(str(response.url)), response.status, response.headers, b"".join(chunks))
 
     def _stream_lines(self, response: BaseHTTPResponse, silence: float) -> Iterator[bytes]:
+        """Yield the lines of the body as they arrive, without line ends. `silence` is only for the error's text."""
         rest = b""
         for chunk in self._stream_chunks(response, silence):
             *lines, rest = (rest + chunk).split(b"\n")
@@ -411,6 +412,7 @@ class Endpoint(HttpClient):
         return target
 
     def _raise_for_status(self, answer: Answer, method: str) -> NoReturn:
+        """Raise NotReady for the status 503, and UnexpectedAnswer for any other."""
         message = f"{self._describe_service(answer.url)} answered {answer.status} to {method}: {answer.excerpt()}"
         if answer.status == 503:
             hint = "it is starting, recovering or has no leader: wait, then read its log"
@@ -430,14 +432,14 @@ class Endpoint(HttpClient):
         while cause is not None:
             causes.append(cause)
             cause = cause_of(cause)
-        named, message, hint = next(
-            (named, message, hint)
-            for kinds, named, message, hint in _ERRORS
+        error_type, message, hint = next(
+            (error_type, message, hint)
+            for kinds, error_type, message, hint in _ERRORS
             if any(isinstance(cause, kinds) for cause in causes)
         )
         values = {"reason": _find_innermost_message(causes), "connect": self.timeouts.connect, "silence": silence}
         blamed = name_hosts(urlsplit(url).hostname or "")
-        return named(f"{self._describe_service(url)}{message.format(**values)}", hint).blaming(*blamed)
+        return error_type(f"{self._describe_service(url)}{message.format(**values)}", hint).blaming(*blamed)
 
 
 _FAILURE = re.compile(r"(?:\S+: )?(?P<service>\S+) on (?P<host>\S+) \(https?://[^/]+:(?P<port>\d+)/\S*\)(?P<cause>.*)")
@@ -514,15 +516,15 @@ def _decode_json(document: bytes) -> Any:
     """Return the value of a JSON document. Raises ValueError."""
     # JSON has no reference cycles, and for a large document garbage collection takes longer than decoding.
     # The switch is the whole process's, so only one thread may use it.
-    pauses = len(document) > _LARGE and threading.current_thread() is threading.main_thread() and gc.isenabled()
-    if pauses:
+    pauses_gc = len(document) > _LARGE and threading.current_thread() is threading.main_thread() and gc.isenabled()
+    if pauses_gc:
         gc.disable()
     try:
         return msgspec.json.decode(document)
     except (msgspec.DecodeError, UnicodeError):
         return json.loads(document)  # also accepts NaN, lone surrogates and a byte order mark
     finally:
-        if pauses:
+        if pauses_gc:
             gc.enable()
 
 

@@ -213,7 +213,7 @@ class HostDaemon:
 
     @classmethod
     def unless_refused(cls, cluster: ClusterReading, finding: Finding, host: str, is_alone: bool) -> Finding:
-        """Return `finding`, which offers an apply of the chapter; without that command if it would be refused.
+        """Ask the daemon's guard; return `finding`, without its apply command if the apply would be refused.
 
         `is_alone`: the apply selects only `host`. If the guard cannot be asked, the apply stays: it asks again itself.
         """
@@ -296,7 +296,7 @@ class HostDaemon:
         return replace(finding, command=ApplyCommand(self.chapter, self.host.name), command_host="")
 
     def _explain_unsafe_start(self, writes: tuple[str, ...]) -> str:
-        """Return why a start of the daemon must not be offered; empty if it may."""
+        """Run the preconditions of a start, and return why it must not be offered; empty if it may."""
         if self.container and self.container.rivals:
             return f"several containers match: {', '.join([self.container.name, *self.container.rivals])}"
         if self.container and self.guard_needs_files:

@@ -17,7 +17,7 @@ NEAR = 60.0
 
 
 def with_restart(cluster: ClusterReading, host: HostFacts, finding: Finding, ended: str) -> Finding:
-    """Return the finding about a killed container, corrected if Docker started at about `ended`, an ISO time."""
+    """Return `finding`; if Docker started within `NEAR` s of `ended` (ISO time), a copy that blames its restart."""
     try:
         process = DockerDaemon(cluster, host).process
         clock = host.need(Clock())

@@ -42,6 +42,7 @@ def refused_start(
     """
 
     def evaluate() -> CheckOutcome | None:
+        """Return the first failed precondition of a start; None if all hold, or the daemon has no guard."""
         guard = kind(cluster, cluster.host(host)).guard()
         if guard is None:
             return None

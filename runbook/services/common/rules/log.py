@@ -130,14 +130,14 @@ def ending(daemon: HostDaemon, lines: Sequence[str], log: str = "") -> Finding:
     if daemon.is_restarting:
         return replace(daemon.finding(KEEPS_ENDING, evidence), command=log)
     failed = daemon.finding(FAILED, evidence, log=log)
-    started = daemon.then_start(failed)
-    is_withheld = started.hint != failed.hint
+    with_start = daemon.then_start(failed)
+    is_withheld = with_start.hint != failed.hint
     if is_withheld or _count_seconds_of_last_run(daemon) > RESTART_DELAY:
-        return started
+        return with_start
     # Its start may be what has just failed, and would fail again.
     hint = f"correct what the evidence and the log show, then start {daemon.program}"
-    if started.command_host:
-        hint += f": `{started.command}`"
+    if with_start.command_host:
+        hint += f": `{with_start.command}`"
     return replace(failed, hint=hint, command=log, command_host=daemon.host.name)
 
 
@@ -163,6 +163,7 @@ def log_rule(
     """
 
     def is_suspect(daemon: D) -> bool:
+        """Return whether to read the log: the daemon ended, is down without a unit, or runs but does not work."""
         if daemon.process is None:
             return daemon.has_ended or (daemon.unit is None and daemon.container is None and daemon.is_installed)
         try:
@@ -171,6 +172,7 @@ def log_rule(
             return True
 
     def judge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+        """Yield the causes in a suspect daemon's log; without any, its last error and lines that journald dropped."""
         daemon = kind(cluster, host)
         if not is_suspect(daemon) or skips(daemon):
             return

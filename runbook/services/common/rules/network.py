@@ -85,7 +85,7 @@ def reachable(daemon: HostDaemon) -> Iterator[Finding]:
 def obstacles(
     daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role], *, only_filtered: bool = False
 ) -> Iterator[Finding]:
-    """Yield findings on why hosts with the roles `callers` cannot connect to the daemon's `ports`.
+    """Connect from hosts with the roles `callers` to the daemon's `ports`; yield findings on why that fails.
 
     `only_filtered`: try only what a rule of iptables seems to block, because the daemon logs each attempt as an error.
     """
@@ -95,8 +95,8 @@ def obstacles(
         connections = [connection for connection in connections if any(connection.blocking_rules())]
     elif connections:
         # ZooKeeper opens its quorum port only as the leader, which it cannot stay while that port is blocked.
-        later = _list_connections(daemon, [port for port in ports if port not in listened], callers)
-        connections += [connection for connection in later if any(connection.blocking_rules())]
+        to_closed_ports = _list_connections(daemon, [port for port in ports if port not in listened], callers)
+        connections += [connection for connection in to_closed_ports if any(connection.blocking_rules())]
     for caller in dict.fromkeys(connection.caller for connection in connections):
         caller.load(connection.attempt for connection in connections if connection.caller is caller)
     failing = [connection for connection in connections if connection.error]

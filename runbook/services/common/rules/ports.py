@@ -90,7 +90,7 @@ def _find_port_holders(daemon: HostDaemon, port: int) -> Iterator[Finding]:
 
 
 def _is_cluster_or_system_process(daemon: HostDaemon, listener: Listener, pid: int) -> bool:
-    """Return whether a process belongs to the cluster or to the system, as ZooKeeper's AdminServer at 8080 does."""
+    """Return whether a process may be a daemon, a task, a container or part of the system; True if unreadable."""
     if listener.contained or pid == 1 or any(name in listener.command for name in _RELATIVES):
         return True
     process = daemon.host.value(Process(pid))

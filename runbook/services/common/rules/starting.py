@@ -101,7 +101,7 @@ _UNIT_FAULTS = {
 
 @daemon_rule("stopped", STOPPED, KILLED, MASKED, NOT_INSTALLED, UNCONFIGURED, BROKEN_UNIT, NO_PROGRAM, NOT_EXECUTABLE)
 def _explain_down_daemon(daemon: HostDaemon) -> Iterator[Finding]:
-    """Yield the first cause that keeps a daemon down. A daemon that exited by itself is left to `log_rule`."""
+    """Yield the first cause that keeps a daemon down; none if it is drained, exited, or ran out of memory."""
     if daemon.process is not None or daemon.is_drained:  # `slave.in-maintenance` names that
         return
     if block := _find_start_block(daemon):

@@ -126,7 +126,10 @@ class MesosMasters(MesosChapter):
         )
 
     def _stays_leaderless(self) -> bool:
-        """Return whether no master leads, so that there is no quorum to lose. `apply` first waits for an election."""
+        """Return whether it is certain that no master leads. Mode apply first waits `FAILOVER` s for an election.
+
+        If the masters cannot be asked, display the error and return False.
+        """
         try:
             ensemble = poll(
                 lambda: MasterEnsemble.ask(self.site, self.members),
@@ -146,16 +149,18 @@ class MesosMasters(MesosChapter):
         return MasterEnsemble.ask(self.site).is_back(host.name)
 
     def _build_start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
-        """Return the steps of one master. Its `MasterGuard` allows a stop only while the others are a quorum."""
+        """Return the steps that start a master; in an upgrade or a plan, also those of its package and settings."""
         site = self.site.on(host)
-        configures = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
+        includes_setup = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
         installation: list[Step] = []
         if upgrade:
             installation.append(OwnUnit(flags.source))
-        if configures:
+        if includes_setup:
             can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
             installation += install(site, UpgradeOrder(site, "mesos_master", self.members, can_spare))
-        start = steps.master_start(site, host, flags, hosts=self.members, leaderless=leaderless, configures=configures)
+        start = steps.master_start(
+            site, host, flags, hosts=self.members, leaderless=leaderless, configures=includes_setup
+        )
         return (*installation, *start)
 
     @section("2.2.7 files", "Log files")
@@ -216,20 +221,22 @@ class MesosMasters(MesosChapter):
             return CheckOutcome.not_applicable("no master is selected")
         reached = logs.reached_milestones(managed, self._logs, self.program, ELECTION)
         logged = {host: log for host, log in reached.items() if log.is_logged}
-        silent = logs.not_logged(reached)
-        named = {host: log.details.get("names the leader") for host, log in reached.items()}
+        why_unlogged = logs.not_logged(reached)
+        named_leaders = {host: log.details.get("names the leader") for host, log in reached.items()}
         problems = []
         # In later versions of Mesos, the elected master does not name itself.
-        if unaware := [host for host, log in logged.items() if not named[host] and "is elected" not in log.details]:
+        if unaware := [
+            host for host, log in logged.items() if not named_leaders[host] and "is elected" not in log.details
+        ]:
             problems.append(f"the log of {', '.join(unaware)} names no leader")
-        has_all_logs = not silent and len(managed) == len(self.members)
+        has_all_logs = not why_unlogged and len(managed) == len(self.members)
         blamed = unaware
         if has_all_logs and not any("has the registry" in log.details for log in reached.values()):
             blamed = []
             problems.append("no log shows a master that was elected and recovered the registry")
-        if silent and not problems:
-            return CheckOutcome.not_applicable(f"{silent}; section 2.3 asks the masters instead")
-        leaders = dict.fromkeys(filter(None, named.values()))
+        if why_unlogged and not problems:
+            return CheckOutcome.not_applicable(f"{why_unlogged}; section 2.3 asks the masters instead")
+        leaders = dict.fromkeys(filter(None, named_leaders.values()))
         frame = logs.draw_milestones(reached, self.program, ELECTION).cells
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"
         return CheckOutcome(

@@ -43,6 +43,7 @@ class MasterGuard:
     leaderless: bool = False
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the preconditions: a stop must keep the quorum; a start also needs its files, unless a rollback."""
         if "stop" in change.actions:
             return before_stop_of_master(self.site, host, change)
         configured = Precondition(f"{MASTER} on {host} has its settings", partial(self._check_settings, host, change))
@@ -92,6 +93,7 @@ def before_stop_of_master(site: Site | None, host: str, change: Change) -> Seque
 
 
 def _check_stop(site: Site | None, host: str) -> CheckOutcome:
+    """Ask the masters and ZooKeeper, and check that the others keep their quorum if that on `host` stops for good."""
     if site is None:
         return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
     ensemble = MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host])

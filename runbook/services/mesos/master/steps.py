@@ -123,6 +123,7 @@ class MasterService(ConfiguredDaemon):
     work_dir: str = field(default="", kw_only=True)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan as the base class does; a new quorum adds a gate, and it or a moved log rules out a rollback."""
         flags = Flags.read(self.flags, host)
         step = self._with_quorum_gate(flags)
         if self._follows_moved_log(host, flags):
@@ -216,9 +217,10 @@ def master_start(
     leaderless: bool = False,
     configures: bool = False,
 ) -> tuple[Step, ...]:
-    """Return the steps of 2.2.6. `configures`: they include those of `master_settings`. Raises StepFailed as that does.
+    """Return the steps that write a master's declared flags, handle `drift`, start it, and stop an unwanted slave.
 
-    Declared flags are written here, in one wave with the restart, so that a refused gate leaves no file behind.
+    `configures`: they include those of `master_settings`. Raises StepFailed as that does. Declared flags are written in
+    one wave with the restart, so that a refused gate leaves no file behind.
     """
     site = site.on(host)
     edits = edits_for({**(desired_master(site, host) if configures else {}), **flags.declared}, flags)

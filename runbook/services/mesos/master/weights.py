@@ -12,7 +12,7 @@ from runbook.site import Site
 
 
 def ignored_weights(site: Site, masters: Masters) -> CheckOutcome | None:
-    """Return a failure if the leader does not use its declared flag `weights`. Raises ServiceError."""
+    """Return a failed outcome if the leader ignores its declared flag `weights`; else None. Raises ServiceError."""
     is_declared = any(site.declared(host, "mesos_master").get("weights") for host in site.having("mesos_master"))
     if not is_declared or min(version_numbers(site.on(host).mesos.version) for host in site.having("mesos_master")) < (
         1,

@@ -32,6 +32,7 @@ class MasterDaemon(HostDaemon):
         return master_service(self.cluster.site, hosts=self.cluster.hosts, leaderless=True, host=host).guard
 
     def require_former_state(self) -> None:
+        """Raise StepFailed if the master's work_dir has no log replica, so that a start would not restore it."""
         (work_dir,) = directories(self.site, MASTER, "work_dir").on(self.host)
         if not has_replica(self.host, work_dir):
             raise StepFailed(

@@ -65,6 +65,7 @@ def _is_master_working(master: MasterDaemon) -> bool:
 
 
 def _is_slave_working(slave: SlaveDaemon) -> bool:
+    """Return whether the leader lists the slave as connected; also True if no leader can be asked."""
     try:
         registration = registrations(slave.cluster)[slave.host.name]
     except ServiceError:  # without a leader, nothing speaks against a slave that runs

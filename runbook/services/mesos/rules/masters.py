@@ -29,7 +29,7 @@ _OWN_RULES = {cause.id for cause in (causes.SILENT, causes.OTHER_QUORUM, causes.
 
 @cluster_rule(Area.MASTERS, "leader", NO_LEADER, causes.SILENT, causes.UNAWARE)
 def leader(cluster: ClusterReading) -> Iterator[Finding]:
-    """Find the masters that do not answer or know no leader, and whether the others work."""
+    """Yield a finding for each master that is silent or knows no leader, and one if none leads with a quorum."""
     views = master_views(cluster)
     for name, view in views.items():
         if isinstance(view, RunbookError):
@@ -45,7 +45,7 @@ def leader(cluster: ClusterReading) -> Iterator[Finding]:
 
 @cluster_rule(Area.MASTERS, "election", *causes.ALL)
 def znodes(cluster: ClusterReading) -> Iterator[Finding]:
-    """Find differences between the masters and their znodes. While a leader works, a general finding names it."""
+    """Yield the differences between the masters and their znodes. One without a host gets the working leader's."""
     views = master_views(cluster)
     try:
         findings = judge_masters(views, election(cluster), quorum=cluster.site.quorum)

@@ -58,7 +58,7 @@ NO_CONTAINERIZER = KnownCause(
 
 @host_rule(Area.MASTERS, "flags", OTHER_ZNODE, FOREIGN_IP, QUORUM)
 def of_master(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Compare the flags with which a master runs, or would start, with the parameters and with its host."""
+    """Yield a finding for a master's wrong ZooKeeper URL, unreachable `ip` or wrong quorum, running or configured."""
     site = cluster.site
     flags = Flags.read(flag_source(MASTER, site), host)
     yield from other_znode(cluster, host, flags, "zk", site.mesos_zk, chapter=2)
@@ -71,7 +71,7 @@ def of_master(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.SLAVES, "flags", OTHER_ZNODE, FOREIGN_IP, NO_CONTAINERIZER)
 def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Compare the flags with which a slave runs, or would start, with the parameters and with its host."""
+    """Yield a finding for a slave's wrong ZooKeeper URL, unreachable `ip` or missing containerizer `docker`."""
     site = cluster.site
     flags = Flags.read(flag_source(SLAVE, site), host)
     yield from other_znode(cluster, host, flags, "master", site.mesos_zk, chapter=3)
@@ -113,7 +113,7 @@ def setting(flags: Flags, name: str) -> ConfiguredFlag | None:
 def other_znode(
     cluster: ClusterReading, host: HostFacts, flags: Flags, name: str, expected: str, *, chapter: int
 ) -> Iterator[Finding]:
-    """Yield a finding if a flag names another path than `expected`, or none of its members."""
+    """Yield a finding if the ZooKeeper URL in the flag `name` has another path than `expected`, or no member of it."""
     flag = setting(flags, name)
     url, desired = ZkUrl.parse(flag.value) if flag else None, ZkUrl.parse(expected)
     if url is None or desired is None:

@@ -32,7 +32,7 @@ IN_MAINTENANCE = KnownCause(
 
 @cluster_rule(Area.SLAVES, "registration", MISSING, IN_MAINTENANCE, *OF_THE_PAST)
 def registration(cluster: ClusterReading) -> Iterator[Finding]:
-    """Find the slaves that take no tasks."""
+    """Yield a finding for each slave that takes no tasks: it is in maintenance, unregistered or disconnected."""
     for name, slave in registrations(cluster).items():
         if slave and slave.deactivated:
             yield IN_MAINTENANCE.finding(name, "the leader lists it as deactivated")

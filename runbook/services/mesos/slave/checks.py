@@ -120,9 +120,10 @@ class Registrations:
         names = list(self.addresses if hosts is None else hosts)
         tasks = Counter(task.slave_id for task in self.cluster.live_tasks) if self.cluster else Counter()
         state = "not registered" if self.problem is None else "unknown"
-        absent = {"state": state, "tasks": NO_COUNT, "registered (UTC)": NO_TIME}
+        unlisted_cells = {"state": state, "tasks": NO_COUNT, "registered (UTC)": NO_TIME}
         rows = [
-            {"host": name} | (_build_slave_row(slave, tasks[slave.id]) if (slave := self.slaves.get(name)) else absent)
+            {"host": name}
+            | (_build_slave_row(slave, tasks[slave.id]) if (slave := self.slaves.get(name)) else unlisted_cells)
             for name in names
         ]
         attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
@@ -190,8 +191,8 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
         return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there").blaming(*unconfirmed)
-    if silent := logs.not_logged(reached):
-        return replace(outcome, text=f"{outcome.text}; {silent}")
+    if why_unlogged := logs.not_logged(reached):
+        return replace(outcome, text=f"{outcome.text}; {why_unlogged}")
     if len(reached) < len(hosts):
         return outcome
     return CheckOutcome(True, f"{outcome.text}, and their logs confirm it", outcome.table)

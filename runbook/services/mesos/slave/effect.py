@@ -100,7 +100,7 @@ class Forecast:
         return f"the restart ends the tasks of frameworks without checkpointing: {tasks}"
 
     def listings(self, destructive: bool = False) -> tuple[TaskListing, ...]:
-        """Return the tasks that `describe_loss` and `interruption` may name."""
+        """Return the tasks that `describe_loss` and `interruption` name, so that a gate can list them by app."""
         endangered = self.endangered(destructive)
         return (
             TaskListing(describe_loss(self.tasks), _as_affected_tasks(self.live), "the tasks below are lost"),

@@ -72,6 +72,7 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     upgraded = awaiting_mesos(hosts)
 
     def foresee(facts: HostFacts) -> Forecast:
+        """Return the forecast of one host, from its facts and, if its slave runs, from the state that it reports."""
         host = members[facts.name]
         facts.load([*daemon(site, SLAVE, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
         state = _fetch_slave_state(site, host) if _is_slave_running(site, facts) else None

@@ -57,7 +57,7 @@ class MachineState:
 
     @classmethod
     def ask(cls, leader: MesosMaster, host: HostParameters) -> MachineState:
-        """Ask the leader. Raises ServiceError."""
+        """Ask the leader for the host's slave, its live tasks and the maintenance schedule. Raises ServiceError."""
         ip, cluster = ip_of(host), leader.cluster()
         slave = cluster.slaves_at().get(ip)
         registrations = {entry.id: entry for entry in cluster.slaves if entry.address == ip}
@@ -98,6 +98,7 @@ class MachineState:
 
     @property
     def mode(self) -> MachineMode:
+        """`down`, `draining` or `up`: by the schedule if the host is in it, or else by the slave's deactivation."""
         if self.scheduled is not None:
             return "down" if self.scheduled in self.down else "draining"
         if self.slave is None or not self.slave.deactivated:
@@ -164,6 +165,7 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return Change(summary, before_after({"mode": (state.mode, self.desired)}) + ended)
 
     def preconditions(self, client: Masters, change: Change) -> Sequence[Precondition]:
+        """Return the waits: before `down` until unapproved tasks have left, before `up` until a drain has ended."""
         if self.desired == "up" and self.read(client).has_agent_calls:
             claim = f"Mesos has finished the drain of {self.host.name}"
             return [Precondition(claim, lambda: self.read(client).has_drained(), 120.0)]

@@ -37,20 +37,22 @@ def offered(site: Site, hosts: Hosts) -> CheckOutcome:
         return CheckOutcome.of_error(registrations.problem)
     states = slave_states(site, tuple(hosts))
     offers = [_Offer.of(site, host, registrations.slaves.get(host.name), states.get(host.name)) for host in hosts]
-    others = {host.name: registrations.at_other_ports(host.name) for host in hosts}
-    offers = [offer.beside(others[offer.host]) for offer in offers]
+    at_other_ports = {host.name: registrations.at_other_ports(host.name) for host in hosts}
+    offers = [offer.beside(at_other_ports[offer.host]) for offer in offers]
     table = pd.DataFrame([offer.row for offer in offers], columns=["host", "ports", "containerizers", "findings"])
-    wrong: dict[str, list[str]] = {}  # the hosts with each problem
+    hosts_by_problem: dict[str, list[str]] = {}  # the hosts with each problem
     for offer in offers:
         for problem in offer.problems:
-            wrong.setdefault(problem, []).append(offer.host)
+            hosts_by_problem.setdefault(problem, []).append(offer.host)
     ports = " or ".join(dict.fromkeys(offer.ports for offer in offers))
-    text = "; ".join(f"{first(names, 5)}: {problem}" for problem, names in wrong.items())
+    text = "; ".join(f"{first(names, 5)}: {problem}" for problem, names in hosts_by_problem.items())
     text = text or f"{len(offers)} slaves offer {ports}"
     hint = "run section 3.2 again: it writes the files and restarts the slave"
-    if any(others.values()):
+    if any(at_other_ports.values()):
         hint = f"stop any slave that was started by hand, and end its tasks; then {hint}"
-    return CheckOutcome(not wrong, text, table, hint).blaming(*(offer.host for offer in offers if offer.problems))
+    return CheckOutcome(not hosts_by_problem, text, table, hint).blaming(
+        *(offer.host for offer in offers if offer.problems)
+    )
 
 
 @dataclass(frozen=True)

@@ -131,6 +131,7 @@ def _boot_id_path(work_dir: str) -> str:
 
 
 def _is_lost_by_reboot(site: Site, facts: HostFacts, work_dir: str) -> bool:
+    """Return whether the host has booted since the slave stored its boot id, and Mesos is older than 1.4."""
     stored_boot_id = text_of(facts, _boot_id_path(work_dir)) or ""
     has_booted = stored_boot_id.strip() != facts.need(BOOT_ID).text.strip()
     return has_booted and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT

@@ -179,12 +179,14 @@ class EndLeftoverTasks(FactStep):
             yield from (executor for executor in executors if executor.slave_id != latest)
 
     def _list_executors(self, host: HostFacts) -> Iterator[RunningExecutor]:
+        """Return the executors below `work_dirs` and in containers. Raises StepFailed if the list may be incomplete."""
         workload = MesosWorkload.read(host)
         if workload.problem:
             raise StepFailed(workload.problem, "fix this error on the host, then repeat this command")
         return workload.executors(self.work_dirs)
 
     def script(self, change: Change) -> str:
+        """Return the sh text that stops the containers and kills the processes in `change.actions`."""
         processes = " ".join(action for action in change.actions if ":" in action)
         containers = " ".join(action for action in change.actions if ":" not in action)
         return (
@@ -237,6 +239,7 @@ class EndSlaveTasks(EndLeftoverTasks):
         return unit.active in _TAKES_TASKS
 
     def script(self, change: Change) -> str:
+        """Return the sh text that stops the slave, and ends its tasks, including any started since the plan."""
         script = f"{MAIN}systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
         if not self.slave_id:
             return script

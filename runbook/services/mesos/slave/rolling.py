@@ -88,7 +88,7 @@ def _is_unused(site: Site, host: HostFacts) -> bool:
 
 
 def _find_refusals(site: Site, hosts: Hosts, expected: Mapping[str, Forecast]) -> Mapping[str, StepFailed]:
-    """Return why a slave must not be changed, by host name, from the flags that the forecasts have read."""
+    """Return why a slave must not be changed, by host name, judged by the flags of the slaves and of the masters."""
     source = flag_source(SLAVE, site)
     flags = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in expected.items()}
     return refusals(hosts, flags, {"mesos_master": flag_source(MASTER, site)})

@@ -197,7 +197,7 @@ def published_port(cluster: ClusterReading) -> int | None:
 
 @question
 def server_state(cluster: ClusterReading) -> ServerState:
-    """Log in as root and as the app's user. That needs no SSH.
+    """Log in as root and as the app's user, without SSH, and return the server's clients, locks and errors.
 
     Raises SecretError, CannotTell without a port, and ServiceError if only this machine is known to be kept out.
     """
@@ -292,6 +292,7 @@ def _are_idle(clients: Sequence[ListedClient]) -> bool:
 
 
 def _has_read_lock(session: MySqlSession) -> bool:
+    """Return whether a global read lock blocks writes: a `SELECT … FOR UPDATE` of no row then times out."""
     try:
         session.rows(_WOULD_WRITE)
     except StatementRefused as error:  # a server with super_read_only refuses it too

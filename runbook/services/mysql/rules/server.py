@@ -84,7 +84,7 @@ def deployed(cluster: ClusterReading) -> MarathonApp | None:
 
 
 def containers(cluster: ClusterReading) -> list[MySqlContainer]:
-    """Return the app's containers on the host with the data, the newest first. Raises FactUnknown."""
+    """Return the app's running and recently ended containers on its host, the newest first. Raises FactUnknown."""
     host = cluster.host(data_host(cluster.site).name)
     rows = host.value(AllContainers()) or ()
     ended = [row for row in rows if not row.status.startswith("Up")]
@@ -140,6 +140,7 @@ def _has_outlasted(cluster: ClusterReading, newest: MySqlContainer) -> bool:
 
 
 def _has_lasted(state: str, started_at: str | None, now: float) -> bool:
+    """Return whether a task is healthy or, without a known health, has run for more than `SKEW` seconds."""
     if state == "running" and started_at:  # the app may have no health check
         return now - datetime.fromisoformat(started_at).timestamp() > SKEW
     return state == "healthy"

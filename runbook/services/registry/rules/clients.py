@@ -93,7 +93,7 @@ def trust(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         return
     if report.insecure_registries is None and syntax_error(host):  # before 1.12 only that file tells
         return
-    own = Trust(
+    host_trust = Trust(
         installed=True,
         pid=daemon.pid,
         reported=report.insecure_registries,
@@ -101,16 +101,18 @@ def trust(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         listed=tuple(map(str, daemon_json(host).get(KEY) or ())),
         ca=host.value(ca) or "",
     )
-    is_trusted, reason = judge(site, own, authority(cluster))
+    is_trusted, reason = judge(site, host_trust, authority(cluster))
     if is_trusted or failure(cluster):
         return
-    if trusts(own.effective, address):
+    if trusts(host_trust.effective, address):
         yield UNVERIFIED.finding(host.name, f"{address} is among its insecure registries", address=address)
     elif site.registry.security == "tls":
         yield _build_untrusted_finding(site, host.name, f"{ca.path}: {reason}")
     else:
-        evidence = f"{address} is not among the insecure registries of Docker: {', '.join(own.effective) or 'none'}"
-        if trusts(own.listed or (), address):
+        evidence = (
+            f"{address} is not among the insecure registries of Docker: {', '.join(host_trust.effective) or 'none'}"
+        )
+        if trusts(host_trust.listed or (), address):
             evidence += f"; it is in {SETTINGS}, which Docker has not read since"
         yield _build_untrusted_finding(site, host.name, evidence)
 
@@ -135,7 +137,7 @@ def set_twice(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.DOCKER, "way to the registry", PROXIED, BLOCKED, UNREACHABLE)
 def way(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a Docker that sends its requests for the registry to a proxy, and a host that gets no answer from it."""
+    """Yield a finding if Docker sends its requests for the registry to a proxy, or the host gets no answer from it."""
     site, address = cluster.site, cluster.site.registry_address
     if address is None or failure(cluster) or (report := host.value(DockerInfo())) is None:
         return

@@ -172,6 +172,7 @@ class ServedPort:
             yield served._explain_running(host, report, container, error)
 
     def _read_container(self, host: HostFacts) -> tuple[ServedPort, ContainerReport, ContainerDetails | None]:
+        """Return a copy of `self` with the container's real name, its report, and its details (None if missing)."""
         host.load([InspectedContainer(self.name), Clock(), Processes()])
         container = self.container(host)
         served = replace(self, name=container.name) if container else self

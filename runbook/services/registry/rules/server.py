@@ -162,7 +162,7 @@ def container(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.REGISTRY, "storage", *OF_STORAGE, DIRECTORY_GONE, NO_DELETIONS)
 def writes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find why a running registry fails requests. Errors logged before its last successful upload are ignored."""
+    """Yield a running registry's storage errors since its last upload, a lost directory, and disabled deletion."""
     running = _find_running_container(cluster.site, host)
     if running is None:
         return
@@ -205,6 +205,7 @@ def damaged(cluster: ClusterReading) -> list[Finding]:
 
 
 def _find_running_container(site: Site, host: HostFacts) -> ContainerDetails | None:
+    """Return the registry's container; None if it is missing, stopped, paused or restarting."""
     details = served(site).container(host)
     if details is None or not details.is_running:
         return None
