@@ -130,6 +130,7 @@ class _ReleasedFinder:
 
     @staticmethod
     def find_spec(name: str, path: "Sequence[str] | None", target: object = None) -> "ModuleSpec | None":
+        """Return the import spec of a runbook module that has old names or an old path; None for any other."""
         if not name.startswith("runbook.") or name.startswith("runbook._released"):
             return None
         from runbook._released.importing import find_spec
@@ -141,6 +142,7 @@ sys.meta_path.insert(0, _ReleasedFinder())
 
 
 def __getattr__(name: str) -> object:
+    """Import and return a public name, or else look it up among those of earlier releases (`_released`)."""
     if name in _MODULES:
         return getattr(import_module(_MODULES[name]), name)
     import_module("runbook._util")  # lets the finder load `_released`: doing so beside it could deadlock two threads

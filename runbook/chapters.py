@@ -94,6 +94,7 @@ def _create_embedded_panel(site: Site, name: PanelName) -> Panel:
 
 
 def __getattr__(name: str) -> Any:
+    """Import and return the chapter class of this name, and set `LivePanels.create`. Raises AttributeError."""
     if name not in MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from runbook.live.panels import LivePanels

@@ -44,6 +44,7 @@ class SavedImage:
         return self.sha256 == self.image.sha256
 
     def __str__(self) -> str:
+        """Return one line on the archive: kept or saved, and what to do if its sum is not in the parameters."""
         if self.unchanged:
             return f"{self.name}: {self.image.file} exists and matches the parameters"
         if self.matches:
@@ -65,7 +66,7 @@ def lines(saved: Iterable[SavedImage]) -> str:
 
 
 def save(site: Site, only: Iterable[str] = (), *, pull: bool = True) -> Iterator[SavedImage]:
-    """Save the images of a site (or those named in `only`) one after the other, and show the progress.
+    """Pull each image of a site (or those in `only`), write its archive, and yield it. A matching one is kept.
 
     Without `pull`, Docker on this machine must have the images. Raises ParameterError, before anything is done, for a
     name that the parameters do not declare; ImageUnavailable without Docker, image, registry or disk space.

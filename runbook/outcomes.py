@@ -87,7 +87,7 @@ def of_chapter(sections: Iterable[Outcome]) -> Outcome:
 
 
 def is_omitted(event: Mapping[str, Any]) -> bool:
-    """Return whether an event is a skipped step, a check that was not evaluated, or a refused gate."""
+    """Return whether an event is a skipped step, a check that was not evaluated, or a gate that was not approved."""
     if event["event"] == "check":
         return verdict(event) is Verdict.NOT_EVALUATED
     if event["event"] == "gate":
@@ -176,6 +176,7 @@ def in_order(names: Iterable[str], order: Sequence[str]) -> list[str]:
 
 
 def _describe_without_host(event: Mapping[str, Any]) -> str:
+    """Return a `check` event as `name: evidence`, and a `step` event as `step:line: summary`."""
     if event["event"] == "check":
         return f"{event['name']}: {event['evidence']}"
     line = first_line(event.get("diff", ""))

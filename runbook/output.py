@@ -138,7 +138,7 @@ class Publisher:
         self._reporting = threading.Lock()
 
     def install(self) -> None:
-        """Replace the socket's `send_multipart`."""
+        """Make the output socket wait up to `PATIENCE` for its reader, and route its messages through `send`."""
         import zmq
 
         socket = self._thread.socket
@@ -147,7 +147,7 @@ class Publisher:
         socket.send_multipart = self.send
 
     def send(self, frames: Sequence[bytes], *flags: Any, **options: Any) -> None:
-        """Send a message, in order. Text printed within `PAUSE` seconds is joined into one message."""
+        """Pass a cell's output to the listener, and send the message. Printed text may be held for `PAUSE`."""
         message = self._parse_frames(frames)
         if message is not None and self.listener is not None and message.kind in _OF_CELLS:
             request = self._session.unpack(message.parent).get("msg_id", "")
@@ -193,6 +193,7 @@ class Publisher:
         self._thread.io_loop.call_later(PAUSE, over)
 
     def _parse_frames(self, frames: Sequence[bytes]) -> Message | None:
+        """Return the message in these ZeroMQ frames; None if they are not of Jupyter's protocol."""
         if DELIMITER not in frames:
             return None
         at = list(frames).index(DELIMITER)
@@ -230,7 +231,7 @@ class Publisher:
             self._thread.io_loop.call_later(RETRY, self._retry_while_stalled)
 
     def _try_to_resume(self) -> bool:
-        """Send the notice of lost output and the kept messages. If all are accepted, end the stall and return True."""
+        """Send the loss notice and the kept messages. If all go out, end the stall, `report`, and return True."""
         import zmq
 
         try:
@@ -259,7 +260,7 @@ class Publisher:
         return list(self._session.serialize(message, ident=b"stream.stderr"))
 
     def report(self) -> None:
-        """Emit how much output was lost since the last report."""
+        """Emit an event `output_cut` if output was lost since the last report, and reset that count."""
         from runbook import events
 
         with self._reporting:

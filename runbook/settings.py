@@ -121,6 +121,7 @@ def signing() -> SigningSettings:
 
 
 def _check_key(key: str | None, place: Path, field: str) -> None:
+    """Raise ParameterError for `field` if the key's path is not a local one, such as a URL. `agent:` keys pass."""
     if not key or key.startswith("agent:"):
         return
     try:

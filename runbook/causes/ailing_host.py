@@ -39,6 +39,7 @@ class AilingHost(HostFacts):
         return answer
 
     def load(self, facts: Iterable[AnyFact]) -> None:
+        """Fetch and cache the facts that are not known yet. While a rule runs, raise `NotReadYet` for them instead."""
         if new := [fact for fact in facts if fact not in self._answers]:
             read_or_defer(self._fetch_facts, new)
 
@@ -54,11 +55,11 @@ class AilingHost(HostFacts):
         """Fetch and cache facts, and remember new hangs. A program or host that hung before gives its old answer."""
         asked = []
         for fact in (fact for fact in facts if fact not in self._answers):
-            silence = self._hung.get(fact.program, self._no_access)
-            if silence is None:
+            earlier_failure = self._hung.get(fact.program, self._no_access)
+            if earlier_failure is None:
                 asked.append(fact)
             else:
-                self._answers[fact] = silence
+                self._answers[fact] = earlier_failure
         self._source.load(asked)
         for fact in asked:
             answer = self._answers[fact] = self._source[fact]

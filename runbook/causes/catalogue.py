@@ -37,6 +37,7 @@ def chapter_guards() -> Mapping[str, ChapterGuard]:
 
 
 def _find_declared_rules() -> Iterator[Rule]:
+    """Import the services' rule modules, and yield each `Rule` that they name or list in `RULES`."""
     for names in _import_rule_modules():
         yield from (value for value in names.values() if isinstance(value, Rule))
         yield from names.get("RULES", ())

@@ -116,8 +116,8 @@ def find_causes(
         run.examine([None, *(host.name for host in chosen)])
     else:
         run.examine([None, *(host.name for host in chosen if host.name not in workers)])
-        named = {name for finding in run.findings for name in (finding.subject, *finding.involves)}
-        run.examine([name for name in workers if name in named][:WORKERS_EXAMINED])
+        hosts_in_findings = {name for finding in run.findings for name in (finding.subject, *finding.involves)}
+        run.examine([name for name in workers if name in hosts_in_findings][:WORKERS_EXAMINED])
     return run.diagnosis()
 
 
@@ -262,7 +262,7 @@ class _Run:
         return ruled_out
 
     def _report_failed_rules(self, doubts: Doubts) -> list[PlacedFinding]:
-        """Return one finding per place and reason for which rules failed, in the highest affected area."""
+        """Return a `not examined` finding per host and error of failed rules, unless failed access explains it."""
         merged: dict[tuple[str, str, str], tuple[Area, list[str]]] = {}
         for result in self._results:
             error, rule = result.error, result.rule
@@ -291,9 +291,9 @@ def for_site(finding: Finding, site: Site) -> Finding:
 
     A rollout that names a read-only host would be refused, so it is not offered.
     """
-    named = re.fullmatch(r"runbook (?:plan|apply|verify|rollout) .* --hosts (\S+)", finding.command)
-    if named and any(host.read_only and host.name == named[1] for host in site.hosts):
-        finding = replace(finding, hint=f"{finding.hint}. {named[1]} is read-only: do that by hand", command="")
+    hosts_option = re.fullmatch(r"runbook (?:plan|apply|verify|rollout) .* --hosts (\S+)", finding.command)
+    if hosts_option and any(host.read_only and host.name == hosts_option[1] for host in site.hosts):
+        finding = replace(finding, hint=f"{finding.hint}. {hosts_option[1]} is read-only: do that by hand", command="")
 
     def filled(text: str) -> str:
         return re.sub(r"(?<= )SITE\b", lambda _: shlex.quote(str(site.file)), text)
@@ -305,7 +305,7 @@ def for_site(finding: Finding, site: Site) -> Finding:
 
 
 def _attach_gauge(finding: Finding, gauge: Gauge) -> Finding:
-    """Return a finding with the item and the measure of the gauge that its rule has yielded right after it."""
+    """Return a copy of a finding with the gauge's name and share of its limit, unless it has such values already."""
     if finding.items or finding.measure is not None:
         return finding
     return replace(finding, items=(gauge.name,), measure=min(gauge.share, 1e9))  # JSON has no infinity
@@ -320,6 +320,7 @@ def _drop_refused_apply(cluster: ClusterReading, finding: Finding) -> Finding:
 
 
 def _is_applicable(rule: Rule, place: str | None, roles: Collection[Role]) -> bool:
+    """Return whether a rule runs for this host, or for the cluster (None), given the roles there."""
     return rule.is_for_each_host == (place is not None) and ROLE[rule.area] in (None, *roles)
 
 

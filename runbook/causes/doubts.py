@@ -107,6 +107,7 @@ class Doubts:
         return host not in self._heard and host in self._failed_logins
 
     def _fails_like_login(self, gap: Gap) -> bool:
+        """Return whether nothing on the gap's host answers, and SSH to it meets the same obstacle."""
         return self._is_cut_off(gap.host) and self._failed_logins[gap.host] is gap.obstacle
 
     def _is_open(self, gap: Gap) -> bool:
@@ -120,7 +121,7 @@ class Doubts:
         return True
 
     def _is_down(self, gap: Gap) -> bool:
-        """Return whether there is evidence that the daemon behind a gap does not serve others either."""
+        """Return whether the daemon behind a gap is down for all: dead host, closed port, or a root cause on it."""
         if gap.host in self._dead:
             return bool(self._heard)
         if gap.obstacle is Obstacle.CLOSED_PORT:
@@ -129,11 +130,13 @@ class Doubts:
 
 
 def _is_seen_fault(item: RuleFinding) -> bool:
+    """Return whether a finding is a problem that was observed, and is more than a symptom or a host's silence."""
     is_cause = item.placed.kind < Kind.SYMPTOM and item.basis is not Basis.SILENCE
     return is_cause and item.placed.finding.severity is Severity.PROBLEM
 
 
 def _is_access_failure(gap: Gap) -> bool:
+    """Return whether a request failed at SSH, a tunnel or credentials, rather than at the daemon."""
     return gap.area is Area.HOST or gap.obstacle is Obstacle.BARRED
 
 

@@ -82,7 +82,7 @@ def _sort_by_rank(placed: Sequence[PlacedFinding]) -> list[PlacedFinding]:
 def _find_explanations(
     item: PlacedFinding, by_subject: Mapping[str, list[PlacedFinding]], by_area: Mapping[Area, list[PlacedFinding]]
 ) -> Iterator[PlacedFinding]:
-    """Yield the findings that may explain `item`: about the cluster, its hosts, or the area that it follows."""
+    """Yield the findings that explain `item`, among those on the cluster, its hosts and apps, or its `follows`."""
     if item.follows:
         yield from (other for other in by_area.get(item.follows, ()) if other.explains(item))
     for subject in dict.fromkeys(("", item.finding.subject, *item.finding.involves)):

@@ -38,6 +38,7 @@ class AddressBook:
     """An index of the ways of all apps of a plan, by their old host names."""
 
     def __init__(self, plan: ExportPlan) -> None:
+        """Index the ways and new destinations of all apps, and how the apps' settings spell each old host."""
         self._plan = plan
         self._ways: dict[str, dict[PlannedApp, list[Way]]] = {}
         for app in plan.apps:
@@ -58,7 +59,7 @@ class AddressBook:
                 yield Mention(text, host, number, self._find_apps_behind(host, number))
 
     def names_to_keep(self, app: PlannedApp) -> dict[str, NewDestination]:
-        """Return the old DNS names that lead only to this app and to one new destination, each with it."""
+        """Map each spelling of an app's old DNS names to its new destination, unless the name is ambiguous."""
         names: dict[str, NewDestination] = {}
         for host in dict.fromkeys(way.host for way in app.reach.by(Via.TASK_NAME, Via.VIRTUAL_ADDRESS)):
             destinations = {way.destination for way in self._ways[host][app] if way.destination}
@@ -83,9 +84,9 @@ class AddressBook:
         return host.startswith("marathon-lb") or host in self._plan.decisions.balancers.values()
 
     def _find_apps_behind(self, host: str, number: int) -> dict[PlannedApp, list[Way]]:
-        """Return the apps that an old host and port lead to, with their ways.
+        """Return the apps that an old host and port lead to, with their ways. Those with that very port win.
 
-        A shared host matches only with a port.
+        An app's own DNS name matches with any port; a slave or a load balancer only with the app's port.
         """
         key = reach.canonical(host)
         keys = [BALANCER_HOST.lower(), key] if self._is_balancer(key) else [key]

@@ -51,13 +51,13 @@ def report(plan: ExportPlan, target: str) -> None:
 
 def _report_shared_hosts(plan: ExportPlan) -> None:
     """Add a remark to each routed app whose virtual host also serves an app that gets no route."""
-    sites = [(app, site) for app in plan.apps for site in app.reach.virtual_hosts]
-    left: dict[str, list[PlannedApp]] = {}
-    for app, site in sites:
+    virtual_hosts = [(app, site) for app in plan.apps for site in app.reach.virtual_hosts]
+    unrouted: dict[str, list[PlannedApp]] = {}
+    for app, site in virtual_hosts:
         if not site.entrance and (app.stays or app.decided.ingress is not False):
-            left.setdefault(site.host, []).append(app)
-    for app, site in sites:
-        others = [other for other in left.get(site.host, ()) if other is not app]
+            unrouted.setdefault(site.host, []).append(app)
+    for app, site in virtual_hosts:
+        others = [other for other in unrouted.get(site.host, ()) if other is not app]
         for other in others[:1] if site.entrance and not app.stays else ():
             part = f"part of {site.host} has no route at the new entrance"
             if other.stays:
@@ -82,10 +82,7 @@ def _report_lost_routes(plan: ExportPlan, target: str) -> None:
 
 
 def _report_lost_tls(plan: ExportPlan) -> None:
-    """Add a remark to each client of a service port for which the load balancer provided TLS.
-
-    Its successor has none.
-    """
+    """Add a remark to each setting that names a service port whose TLS ended at the load balancer, and is lost."""
     servers = {
         f":{front.number}": app
         for app in plan.apps
@@ -177,11 +174,11 @@ def _report_replacement(client: PlannedApp, mention: Mention, book: AddressBook)
     new = mentions.replacement_of(mention.address, mention.text.original, client.decided.replace)
     servers = book.possible_servers(mention)
     for host, port in mentions.addresses_in(new):
-        named = [server for server in servers if _is_name_of(server, host)]
-        for server in named:
+        intended_servers = [server for server in servers if _is_name_of(server, host)]
+        for server in intended_servers:
             _report_successor(client, replace(mention, ways={server: servers[server]}), server, host, port)
         other = book.named(host, client.namespace)
-        if port and other and not named and not other.leads(int(port[1:7])):
+        if port and other and not intended_servers and not other.leads(int(port[1:7])):
             reason = f"{host} is not the app behind {mention.address}, and has no port {port[1:]}"
             mention.text.at.approximated(reason, "`replace` each address together with its port", ADDRESS)
 
@@ -194,7 +191,7 @@ def _is_name_of(server: PlannedApp, host: str) -> bool:
 
 
 def _report_successor(client: PlannedApp, mention: Mention, server: PlannedApp, host: str, port: str) -> None:
-    """Add a remark unless the replacement `host` and `port` leads the client to the same port of `server` as before."""
+    """Add a remark if the new `host` and `port` miss the old port of `server`, or no longer list its own tasks."""
     name, _, domain = host.partition(".")
     at, destination = mention.text.at, server.reach.destinations.get(name)
     is_visible = client.has_service_names and (bool(domain) or client.namespace == server.namespace)

@@ -181,7 +181,7 @@ def _list_refused_checks(item: SourceItem, workload: Deployable) -> Iterator[Pro
 def _probe_app(
     workload: Deployable, sides: dict[int, tuple[PortAddress, PortAddress]], paths: Sequence[str], bodies: bool
 ) -> Iterator[ProbePair]:
-    """Run an app's health checks and request `paths` on its old and new address, and yield each comparison."""
+    """Yield old against new for each health check and each of `paths`; for a port with neither, a TCP connection."""
     id, checked = workload.id.value, set()
 
     def probe_both_sides(index: int, kind: str, path: str, timeout: int = _TIMEOUT) -> list[ProbeAnswer]:
@@ -216,7 +216,7 @@ def _probe_app(
 
 
 def _compare_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> ProbePair:
-    """Return the comparison of the old and the new answer to one health check."""
+    """Return whether both sides are healthy, both fail, or differ; `not evaluated` if both hang up at once."""
     if old.hangs_up and new.hangs_up:
         return ProbePair(id, name, old.text, new.text, "not evaluated")
     if old.is_healthy != new.is_healthy or old.hangs_up != new.hangs_up:
@@ -225,7 +225,7 @@ def _compare_health(id: str, name: str, old: ProbeAnswer, new: ProbeAnswer) -> P
 
 
 def _send_probe(address: PortAddress, kind: str, path: str, host: str, timeout: int) -> ProbeAnswer:
-    """Send one TCP or HTTP probe, and return its answer.
+    """Send one TCP probe or HTTP GET, and return its answer. An error becomes an answer without a status.
 
     Like Marathon, follow no redirect and verify no certificate.
     """

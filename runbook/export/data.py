@@ -115,11 +115,11 @@ def data_volumes(app: PlannedApp) -> list[MovedVolume]:
                 volumes[key].may_be_empty |= mount.path in app.decided.may_be_empty
                 volumes[key].is_of_node |= app.decided.volumes.get(mount.path) == "node"
             paths.add(mount.path)
-    known = sorted({mount.path for volume in volumes.values() for mount in volume.mounts})
+    data_paths = sorted({mount.path for volume in volumes.values() for mount in volume.mounts})
     for path in app.decided.may_be_empty:
-        if path not in known:
+        if path not in data_paths:
             place = f"apps.{app.item.id}.may_be_empty"
-            hint = f"name one of {', '.join(known)}" if known else "remove it"
+            hint = f"name one of {', '.join(data_paths)}" if data_paths else "remove it"
             raise ParameterError.of(Path(FILE), place, f"the app has no volume with data at {path}", hint)
     # A directory inside another one moves with it. Mounting it would create it, and the outer one would seem filled.
     outer = [volume for volume in volumes.values() if volume.is_on_host and volume.is_needed]
@@ -137,7 +137,7 @@ def check_script(volumes: Iterable[MovedVolume]) -> str:
 
 
 def note_move(app: PlannedApp, volume: MovedVolume, destination: str, commands: Sequence[str]) -> None:
-    """Add the move of a volume's data to `app.moves`, with the `commands` for it, and add remarks to the ledger."""
+    """Append a volume's move and its `commands` to `app.moves`, and add remarks that its data must be copied."""
     kind, path, hosts = volume.mounts[0].kind, volume.mounts[0].source, tuple(app.data_hosts)
     if kind == "persistent":
         pattern = f"{app.item.id[1:].replace('/', '_')}#{path}#*"

@@ -64,6 +64,7 @@ _NodeLabel = Annotated[str, _require_pattern(_LABEL_NAME, "the name of a label",
 
 
 def _parse_any_or_list(value: object) -> object:
+    """Return () for `any`, and a list of nodes unchanged. Refuse any other text, and an empty value."""
     if value == "any":
         return ()
     if not value or isinstance(value, str):
@@ -95,6 +96,7 @@ def is_reachable(text: str) -> bool:
 
 
 def _require_reachable(text: str) -> str:
+    """Return `text` if it is the IPv4 address of another host; otherwise raise a validation error."""
     if not is_reachable(text):
         raise refusal("not the IPv4 address of another host", "write it like 192.0.2.10")
     return text
@@ -246,12 +248,12 @@ def _refuse_conflicts(decisions: Decisions, file: ParameterFile, target: str) ->
             file.refuse((key,), "has no effect with `gateway_class`", "remove one of them")
     if decisions.cluster_domain and not decisions.old_names:
         file.refuse(("cluster_domain",), "has no effect without `old_names`", "remove it")
-    name_namespaces = {
+    needs_namespace = {
         "old_names": decisions.old_names,
         "ingress_controller": decisions.ingress_controller == "traefik",
         "gateway_class": decisions.gateway_class and decisions.namespaces,
     }
-    for key, is_needed in name_namespaces.items():
+    for key, is_needed in needs_namespace.items():
         if is_needed and not decisions.namespace:
             file.refuse((key,), "its files must name the namespace of each app", "also decide `namespace`")
 

@@ -53,7 +53,7 @@ _LEAVES_FILES = re.compile(
 
 
 def memory_limit(container: Executable) -> float:
-    """Return the memory limit in MiB. For an app without an image return 0, and add a remark: Mesos set no limit."""
+    """Return the memory limit in MiB. With no image and no explicit limit, add a remark and return 0, as on Mesos."""
     if container.image.value or "mem" in container.limits:
         return container.mem.value
     reason = "no limit is set: by default Mesos set none for an app without an image"

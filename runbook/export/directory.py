@@ -37,7 +37,7 @@ class WrittenFiles(msgspec.Struct):
 def write(
     directory: Path, target: str, apps: Collection[str], files: Mapping[str, str], templates: Mapping[str, str]
 ) -> None:
-    """Write all `files` of an export of `apps`, or none; and those `templates` of the team's files that are missing.
+    """Replace an earlier export by `files`, all or none, and add the `templates` of hand-edited files if missing.
 
     Raises ParameterError if the directory is occupied, and RunbookError if it cannot be written.
     """
@@ -67,7 +67,7 @@ def _build_occupied_error(directory: Path, message: str, hint: str = _ANOTHER) -
 
 
 def _list_replaceable_files(directory: Path, new: WrittenFiles) -> list[str]:
-    """Return the files of the earlier export. Raises ParameterError if anything else is in the way."""
+    """Return the files that the `new` export replaces. Raises ParameterError for foreign or edited files."""
     if not (directory / LIST).exists():
         names = os.listdir(directory) if directory.exists() else []
         if others := sorted(name for name in names if name not in _OF_THE_TEAM and not name.startswith(_STAGING)):
@@ -94,10 +94,7 @@ def _list_replaceable_files(directory: Path, new: WrittenFiles) -> list[str]:
 
 
 def _replace_files(directory: Path, earlier: Collection[str], contents: Mapping[str, bytes]) -> None:
-    """Write `contents` to a staging directory, then rename them into place and delete `earlier`.
-
-    An error undoes it all.
-    """
+    """Stage `contents`, rename them into place, and delete the files `earlier`. An error undoes it all."""
     with ExitStack() as undo:
 
         def make_directory(path: Path) -> None:

@@ -30,7 +30,7 @@ _STORES = {
 
 
 def apply_settings(container: Executable, decided: AppDecisions) -> None:
-    """Set `container.working_directory`, and add remarks on the image. Drop the image's facts if it is replaced."""
+    """Set `container.working_directory`, and add remarks on the image. A decided image clears `container.facts`."""
     container.working_directory = _choose_working_directory(container, decided)
     _report_user(container)
     mounted = [f"{mount.path}/" for mount in container.mounts]

@@ -144,7 +144,7 @@ class Ledger:
         return max(covering, key=lambda remark: remark.treatment)
 
     def _build_unknown_remark(self, leaf: Location) -> Remark:
-        """Return the remark on the outermost field above `leaf` that no reader asked for."""
+        """Return an `unknown` remark on the outermost unasked field above `leaf`; `not set` if that is empty."""
         place = next((leaf[:end] for end in range(1, len(leaf)) if leaf[:end] not in self.asked), leaf)
         if place and functools.reduce(operator.getitem, place, self.data) in (None, [], {}):
             return Remark(place, Treatment.MAPPED, "not set")
@@ -165,6 +165,7 @@ class Cursor:
         return self.value is not None and self.value != [] and self.value != {}
 
     def __getitem__(self, key: str) -> Cursor:
+        """Return the cursor of a key, and mark it as asked. If this field is no object, record it as invalid."""
         fields = self._require_type(dict, "an object") or {}
         return self._open_child(key, fields.get(key), key in fields)
 
@@ -181,18 +182,12 @@ class Cursor:
         return [item for item in items if item]
 
     def pairs(self) -> list[tuple[str, Cursor]]:
-        """Return the keys of an object in order, each with a cursor.
-
-        Empty values are left out, and recorded as not set.
-        """
+        """Return the sorted keys of an object, each with a cursor. Empty values are only recorded as not set."""
         fields = self._require_type(dict, "an object") or {}
         return [(key, item) for key in sorted(fields) if (item := self._open_child(key, fields[key], True))]
 
     def text(self, default: str = "") -> str:
-        """Return the string, or `default` if it is absent or invalid.
-
-        Mark it as read; an invalid one blocks the app.
-        """
+        """Return the string, or `default` if absent or invalid. Mark it as read; an invalid one blocks the app."""
         text: str | None = self._read_scalar(str, "a string")
         if text and not text.isprintable() and any(char == "\0" or "\ud800" <= char <= "\udfff" for char in text):
             self.invalid("has a NUL or half of a surrogate pair")
@@ -204,10 +199,7 @@ class Cursor:
         return str(self.whole().value).lower() if isinstance(self.value, int | float) else self.text()
 
     def flag(self, default: bool = False) -> bool:
-        """Return the boolean, or `default` if it is absent or invalid.
-
-        Mark it as read; an invalid one blocks the app.
-        """
+        """Return the boolean, or `default` if absent or invalid. Mark it as read; an invalid one blocks the app."""
         value: bool | None = self._read_scalar(bool, "true or false")
         return default if value is None else value
 

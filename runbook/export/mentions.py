@@ -72,6 +72,7 @@ def replacement_of(address: str, text: str, replacements: Mapping[str, str]) -> 
 
 
 def _build_whole_name_pattern(name: str) -> str:
+    """Return a regular expression that matches `name`, but not as a part of a longer host name."""
     start = _START if re.match(r"\w", name) else ""
     end = _END if re.search(r"\w\Z", name) else ""
     return start + re.escape(name) + end
@@ -88,6 +89,7 @@ def old_addresses(text: str, old_hosts: Collection[str]) -> list[tuple[str, str]
 
 
 def _is_old_host(host: str, port: str, old_hosts: Collection[str]) -> bool:
+    """Return whether a host is in `old_hosts`, or has a domain of Mesos-DNS, DC/OS, Weave or Consul."""
     is_short = bool(port) and host.endswith(".marathon")  # the slaves had the search domain `mesos`
     return host in old_hosts or is_short or bool(_OLD_DOMAIN.search(host))
 
@@ -136,8 +138,10 @@ def provide_node_address(workload: Deployable) -> None:
 
 def report_node_services(workload: Deployable) -> None:
     """Add a remark on each setting that reached another program on the slave, through $HOST or localhost."""
-    own = {str(port.number) for port in workload.ports}
-    inner_only = {str(port.number) for port in workload.ports if port.is_published and port.old_number != port.number}
+    own_ports = {str(port.number) for port in workload.ports}
+    remapped_ports = {
+        str(port.number) for port in workload.ports if port.is_published and port.old_number != port.number
+    }
     variables = {name: item.value for one in workload.containers for name, item in one.environment.items()}
     for text in workload.texts:
         if str(text.at.location[-1]).lower() == "no_proxy":
@@ -146,20 +150,22 @@ def report_node_services(workload: Deployable) -> None:
         matches = list(_OF_HOST.finditer(text.value)) if variables.get("HOST") is OfInstance.ADDRESS else []
         if workload.on_host_network.value or is_fetched:
             matches += _LOOPBACK.finditer(text.value)
-        foreign = set(_DOCKER_BRIDGE.findall(text.value))
+        slave_addresses = set(_DOCKER_BRIDGE.findall(text.value))
         if variables.get("HOST") is OfInstance.ADDRESS and not text.is_check:
-            foreign |= {f"{name}$HOST" for name in _HOST_SETTING.findall(text.value) if not _OF_ITSELF.search(name)}
+            slave_addresses |= {
+                f"{name}$HOST" for name in _HOST_SETTING.findall(text.value) if not _OF_ITSELF.search(name)
+            }
         for match in matches:
             port = match["port"] or ""
             # A port that the export chose may by chance have the number of another program's.
             by_chance = any(other.is_assigned and str(other.number) == port for other in workload.ports)
-            is_own = variables.get(port.strip("${}"), port) in own and not by_chance
+            is_own = variables.get(port.strip("${}"), port) in own_ports and not by_chance
             if match.re is _LOOPBACK and _BINDS.search(text.value, max(0, match.start() - 60), match.start()):
                 is_own = False  # its clients were on the slave
-            if match.re is _OF_HOST and port in inner_only:
+            if match.re is _OF_HOST and port in remapped_ports:
                 is_own = False
             if is_fetched or not (is_own or (text.is_check and not port)):
-                foreign.add(match[0])
-        if foreign:
-            subject = "an address in the secret" if text.is_secret else ", ".join(sorted(foreign))
+                slave_addresses.add(match[0])
+        if slave_addresses:
+            subject = "an address in the secret" if text.is_secret else ", ".join(sorted(slave_addresses))
             text.at.approximated(f"{subject} led to the slave, and does not lead to the node", _NODE_HINT, NODE_SERVICE)

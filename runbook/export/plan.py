@@ -74,6 +74,7 @@ class PlannedApp:
     reach: Reach = field(init=False)
 
     def __post_init__(self) -> None:
+        """Read the app's load balancer labels and old addresses, and decide whether it is written."""
         self.balancing = balancers.read(self.workload)
         self.is_written = self.item.root.ledger.need < Need.DECISION and not self.stays
         self.reach = reach.of(self.item.id, self.workload, self.balancing)
@@ -301,7 +302,7 @@ def _report_shared_files(workload: Deployable) -> None:
 
 
 def _report_networks(apps: Sequence[PlannedApp]) -> None:
-    """Add a remark on each named network, since all apps now share one. `dcos` was open to all tasks anyway."""
+    """Add a remark on each named network but `dcos`, which was open to all tasks: all apps now share one."""
     members = Counter(name for app in apps for name in app.workload.networks)
     for app in apps:
         for name, at in app.workload.networks.items():
@@ -324,15 +325,12 @@ def _report_shared_routes(apps: Sequence[PlannedApp]) -> None:
 
 
 def _resolve_dependencies(apps: Sequence[PlannedApp], content: SourceContent) -> None:
-    """Fill `dependencies` and `after` of each app, and record each dependency in the ledger.
-
-    A group means all its apps.
-    """
-    below: dict[str, list[PlannedApp]] = {}
+    """Fill each app's `dependencies` and `after`, and record them in the ledger. A group stands for all its apps."""
+    apps_by_id_or_group: dict[str, list[PlannedApp]] = {}
     for app in apps:
         parts = app.item.id.split("/")
         for end in range(1, len(parts) + 1):
-            below.setdefault("/".join(parts[:end]) or "/", []).append(app)
+            apps_by_id_or_group.setdefault("/".join(parts[:end]) or "/", []).append(app)
     declared = [(app.item.id, app.workload.dependencies) for app in apps]
     for item in content.items:
         if item.kind == "group":
@@ -340,13 +338,15 @@ def _resolve_dependencies(apps: Sequence[PlannedApp], content: SourceContent) ->
     for id, dependencies in declared:
         for dependency in dependencies:
             keys = (resolved(dependency.value, base.lstrip("/")) for base in (posixpath.dirname(id), id))
-            needed = next((below[f"/{key}"] for key in keys if key and f"/{key}" in below), [])
+            needed = next(
+                (apps_by_id_or_group[f"/{key}"] for key in keys if key and f"/{key}" in apps_by_id_or_group), []
+            )
             if not needed or not all(other.is_written or other.stays for other in needed):
                 dependency.at.refused(
                     "an app that it names is not exported", "export that app too, or start it first", DEPENDENCY
                 )
             dependency.at.mapped("the order of the apps")
-            for app in below.get(id, ()):
+            for app in apps_by_id_or_group.get(id, ()):
                 app.dependencies |= {other: dependency.at for other in needed if other is not app}
                 app.after |= {other: dependency.at for other in needed if other.is_written and other is not app}
 

@@ -119,10 +119,7 @@ class Way:
         return f"{self.destination.host}:{self.new_number or '*'}"
 
     def lead_to(self, destination: NewDestination, number: int) -> bool:
-        """Point this way to a destination's port `number`, and add that port there.
-
-        Return False if the number is taken.
-        """
+        """Point this way to port `number` of a destination, and add that port there; False if it is taken."""
         if self.port and not destination.offer(number, self.port):
             return False
         self.destination, self.new_number = destination, number
@@ -204,7 +201,7 @@ class Reach:
 
 
 def of(id: str, workload: Deployable, balancing: Balancing) -> Reach:
-    """Return the old ways to an app. Service ports come first: they keep their numbers."""
+    """Return the old addresses and virtual hosts of an app. Service ports come first, so they keep their numbers."""
     name, ways = task_name(id), list[Way]()
     for port in workload.offered_ports:
         ways += _list_service_port_ways(port, balancing)
@@ -271,14 +268,14 @@ def answers(ways: Sequence[Way], number: int, destination: NewDestination, new_n
 
     It called `number`, and now calls `new_number`. With 0 the port is unknown, so every fixed one must be kept.
     """
-    fixed = [way for way in ways if way.number and number in (0, way.number)]
-    if number and fixed:
-        return all(destination.leads(new_number, way.port) for way in fixed)
+    fixed_ways = [way for way in ways if way.number and number in (0, way.number)]
+    if number and fixed_ways:
+        return all(destination.leads(new_number, way.port) for way in fixed_ways)
     if number and destination.has_all_ports and new_number == number:
         return any(way.port is None for way in ways)  # no other name led to a port that is not declared
     if new_number:
         return destination.leads(new_number)
     if any(way.port is None for way in ways) and not destination.has_all_ports:
         return False
-    is_open = bool(fixed) or any(way.port is None for way in ways)
-    return is_open and all(destination.leads(way.number, way.port) for way in fixed)
+    is_open = bool(fixed_ways) or any(way.port is None for way in ways)
+    return is_open and all(destination.leads(way.number, way.port) for way in fixed_ways)

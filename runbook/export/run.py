@@ -62,18 +62,22 @@ def _list_ineffective_decisions(planned: ExportPlan) -> list[str]:
     """Return a warning on decisions that change nothing. It is not an error: earlier releases accepted them."""
     decided = planned.decisions
     images = [container.image.value for app in planned.apps for container in app.workload.containers]
-    idle = [f"registries.{old}" for old in decided.registries if not any(i.startswith(f"{old}/") for i in images)]
+    ineffective = [
+        f"registries.{old}" for old in decided.registries if not any(i.startswith(f"{old}/") for i in images)
+    ]
     groups = {group for app in planned.apps for front in app.balancing.frontends for group in front.groups}
-    idle += [f"balancers.{group}" for group in decided.balancers if group not in {ALL_GROUPS, *groups}]
+    ineffective += [f"balancers.{group}" for group in decided.balancers if group not in {ALL_GROUPS, *groups}]
     hosts = {site.host for app in planned.apps for site in app.reach.virtual_hosts}
     if isinstance(decided.tls, dict):
-        idle += [f"tls.{host}" for host in decided.tls if host not in {"*", *hosts}]
+        ineffective += [f"tls.{host}" for host in decided.tls if host not in {"*", *hosts}]
     if not hosts:
-        idle += [key for key in ("tls", "gateway_class", "ingress_controller") if getattr(decided, key) is not None]
+        ineffective += [
+            key for key in ("tls", "gateway_class", "ingress_controller") if getattr(decided, key) is not None
+        ]
     for app in planned.apps:
         if decided.own(app.item.id).service_type and not app.workload.offered_ports:
-            idle.append(f"apps.{app.item.id}.service_type")
-    return [f"{first(idle, 10)}: matches no image, port or label; correct or remove it"] if idle else []
+            ineffective.append(f"apps.{app.item.id}.service_type")
+    return [f"{first(ineffective, 10)}: matches no image, port or label; correct or remove it"] if ineffective else []
 
 
 def _warn_of_uninspected_images(planned: ExportPlan) -> list[str]:
@@ -112,6 +116,7 @@ def _compare_secrets_with_last_export(to: Path, result: ExportReport) -> list[st
 
 
 def _build_decisions_template(target: Target, planned: ExportPlan, proposals: dict[str, str]) -> str:
+    """Return the text of a new `decisions.yml`, with this export's apps, registries and hosts as examples."""
     images = {app.item.id: [container.image.value for container in app.workload.containers] for app in planned.apps}
     prefixes = {image.partition("/")[0] for app in planned.apps for image in app.images if "/" in image}
     registries = sorted(prefix for prefix in prefixes if "." in prefix or ":" in prefix)

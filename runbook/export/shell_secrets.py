@@ -22,7 +22,7 @@ _TOKEN = re.compile(r"\\.?|\$\{\w+\}|\$[({']|\$\w*\Z|<<|(?<![^\s;&|(])#[^\n]*|\b
 
 
 def command_line(container: Executable) -> tuple[list[Pieces], list[Pieces], list[SecretKey]]:
-    """Return the entrypoint, the arguments, and the secrets that a shell among them expects in its environment."""
+    """Return the entrypoint, the arguments, and the secret variables of a `sh -c` script. Updates the ledger."""
     words: list[Pieces] = []
     needed: list[SecretKey] = []
     for part in filter(None, (container.entrypoint, container.arguments)):
@@ -60,7 +60,7 @@ def script(text: Pieces, at: Cursor) -> str:
 
 
 def _is_next_word_a_script(words: Sequence[Pieces]) -> bool:
-    """Return whether these words end with the `-c` option of a shell."""
+    """Return whether these words name a shell and end with its `-c` option."""
     texts = [str(word[0]) for word in words]
     has_shell = any(posixpath.basename(text) in _SHELLS for text in texts)
     return has_shell and bool(re.fullmatch("-[a-z]*c[a-z]*", texts[-1]))

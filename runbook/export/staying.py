@@ -27,6 +27,7 @@ def stable_address(
 
 
 def _list_slave_addresses(workload: Deployable, reach: Reach, hosts: Mapping[str, str]) -> Iterator[StableAddress]:
+    """Yield the slaves that an app cannot leave, with its fixed host ports, if all have a usable IPv4 address."""
     slaves = tuple(hosts.get(name, name) for name in _list_fixed_slaves(workload))
     if slaves and all(map(is_reachable, slaves)):
         yield StableAddress(slaves, {way.port: way.number for way in reach.by(Via.HOST_PORT) if way.port})

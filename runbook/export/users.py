@@ -41,7 +41,7 @@ def numbers(user: str) -> list[int]:
 
 
 def sandbox_owner(container: Executable, decided: AppDecisions) -> str:
-    """Return UID:GID for the fetched files; an empty text if they keep their owners, as they do with Docker."""
+    """Return UID:GID for the fetched files (0 if unknown), and record the user in the ledger; "" under Docker."""
     if container.by_docker:
         return ""
     user = user_of(container, decided)

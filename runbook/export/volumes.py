@@ -65,15 +65,15 @@ def _resolve_volume_decisions(workload: Deployable, decided: AppDecisions) -> di
     lasting = [mount for container in workload.containers for mount in container.mounts if mount.kind in _LASTING]
     choices: dict[tuple[str, str], str] = {}
     for path, choice in decided.volumes.items():
-        named = [mount for mount in lasting if mount.path == path]
-        if not named:
+        mounts_at_path = [mount for mount in lasting if mount.path == path]
+        if not mounts_at_path:
             raise _build_decision_error(
                 workload,
                 "volumes",
                 f"the app has no host, persistent or external volume at {path}",
                 _format_path_hint(lasting),
             )
-        for mount in named:
+        for mount in mounts_at_path:
             if choice == "node" and not has_data(mount):
                 raise _build_decision_error(workload, "volumes", f"{path} is not a host path with data", "remove it")
             if choices.setdefault((mount.kind, mount.source), choice) != choice:
@@ -133,6 +133,7 @@ def _choose_secret_key(workload: Deployable, path: str) -> str:
 
 
 def _format_path_hint(mounts: list[MountedVolume]) -> str:
+    """Return the hint for a decision on an unknown path: the paths of these mounts, or else to remove it."""
     if not mounts:
         return "remove it"
     return f"name one of {', '.join(sorted({mount.path for mount in mounts}))}"

@@ -48,7 +48,7 @@ class SecondApproval:
     deadline: float = DEADLINE
 
     def __call__(self, request: GateRequest, answer: GateAnswer) -> str | None:
-        """Write the signed request to the record, and wait. Return the second signer; None after the deadline.
+        """Write the signed request to the record; wait for a second signer, and return the name. None on timeout.
 
         Raises SigningError if the operator has no usable key or the allowed signers cannot be read, and RecordError if
         the request cannot be written.

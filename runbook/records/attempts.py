@@ -85,6 +85,6 @@ def directories(directory: Path) -> list[Path]:
 
 
 def place(directory: Path, name: str, attempt: int) -> Path:
-    """Return the path of a file as attempt number `attempt` left it: it may have been moved by any later attempt."""
+    """Return where an attempt's file is: in the first `attempts/N/` from `attempt` on that has it, or in the record."""
     later = (path / name for path in directories(directory) if int(path.name) >= attempt)
     return next((path for path in later if os.path.lexists(path)), directory / name)

@@ -28,11 +28,11 @@ _ALERTS = {Outcome.FAILED: "danger", Outcome.DIED: "danger", Outcome.DRIFT: "war
 def build_cell(
     directory: Path, history: History, chapter: ChapterHistory, options: Mapping[str, str]
 ) -> dict[str, Any]:
-    """Return the Markdown cell for a run of a chapter. `options` are `--from`, `--to` and `--hosts`."""
-    alone = replace(history, chapters=[replace(chapter, superseded=False, unsettled=[])])
-    shown = ShownRecord(directory, alone, in_report=True)
+    """Return the Markdown cell with a run's outcome, operator, changes and failures. `options`: those of its scope."""
+    chapter_only = replace(history, chapters=[replace(chapter, superseded=False, unsettled=[])])
+    shown = ShownRecord(directory, chapter_only, in_report=True)
     coverage = Coverage.of_chapters([chapter], options)
-    remarks = [*chapter.failures(history.hosts), *alone.unknown, *coverage.left_out()]
+    remarks = [*chapter.failures(history.hosts), *chapter_only.unknown, *coverage.left_out()]
     if options:
         remarks.append(f"scope: {coverage.selection}")
     heading = Markup("<b>Chapter {}: {}</b>").format(chapter.number, _describe_outcome(chapter))
@@ -88,6 +88,7 @@ def _shorten_new_texts(lines: Iterable[Line]) -> Iterator[Line]:
 
 
 def _format_lines(lines: Iterable[Line]) -> Markup:
+    """Return the lines as one indented, escaped `<pre>` block; nothing if there are none."""
     rows = (INDENT * line.depth + row.translate(VISIBLE) for line in lines for row in line.text.split("\n"))
     if text := "\n".join(rows):
         return Markup('<pre style="margin:.5em 0;white-space:pre-wrap">{}</pre>').format(text)

@@ -149,7 +149,7 @@ def close_dead(outputs: Path, site: Site | None = None) -> Iterator[tuple[Path, 
 
 
 def close_as_last_process(directory: Path, notify: str | None) -> None:
-    """In a kernel whose launcher was killed: close the record, unless it is closed or another kernel still runs.
+    """In a kernel whose launcher was killed: close the record and notify, unless it is closed or another one runs.
 
     `notify` is the command of the site. Raises RecordError.
     """
@@ -200,7 +200,8 @@ def _await_orphans(directory: Path) -> None:
 
 
 def resumable(directory: Path) -> History:
-    """Return the history of a record that can be continued, after closing it if its rollout was killed.
+    """Return the history of a record that can be resumed. If its rollout was killed, first wait for its kernels (up to
+    `ORPHANS_END`), close the record, and send the notification.
 
     Raises RecordError if the record is still being written, was modified or did not fail.
     """
@@ -264,7 +265,7 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
 
 
 def _seal_notebooks(directory: Path, history: History) -> None:
-    """Rewrite an open record's notebooks in the sealed form. Restore those of earlier attempts that a viewer saved."""
+    """Rewrite an open record's notebooks without Jupyter's view state. Restore earlier attempts' that Jupyter saved."""
     earlier: set[Path] = set()
     if len(history.attempts) > 1:
         verified = verification.verify(directory, chain={})

@@ -68,13 +68,13 @@ class Coverage:
     def of_chapters(cls, chapters: Sequence[ChapterHistory], options: Mapping[str, Any]) -> Coverage:
         """Return the coverage of these runs of chapters. `options` are those of the command line, by name."""
         omitted: dict[str, list[str]] = {}
-        shown: dict[str, list[SectionHistory]] = {}
+        by_outcome_text: dict[str, list[SectionHistory]] = {}
         for section in (section for chapter in chapters for section in last_runs(chapter.counted)):
             if section.name and section.omissions and not section.outcome.is_failure:
                 kind = section.worst if section.worst.is_omission else Outcome.PARTIAL
                 omitted.setdefault(kind.value, []).append(section.name)
                 word = section.outcome_text if section.outcome is kind else kind.value
-                shown.setdefault(word, []).append(section)
+                by_outcome_text.setdefault(word, []).append(section)
         return cls(
             chapters=list(dict.fromkeys(chapter.number for chapter in chapters)),
             operation=options.get("operation") or "",
@@ -84,7 +84,7 @@ class Coverage:
             not_run=[number for chapter in chapters for number in chapter.not_run or ()],
             omitted=omitted,
             explanations=[
-                f"{word}: {line}" for word, sections in shown.items() for line in _explain_omissions(sections)
+                f"{word}: {line}" for word, sections in by_outcome_text.items() for line in _explain_omissions(sections)
             ],
         )
 
@@ -128,7 +128,7 @@ class Coverage:
 
 
 def _explain_omissions(sections: Iterable[SectionHistory]) -> list[str]:
-    """Return a line for each reason why these sections left something out, with their numbers."""
+    """Return a line for each of the first `REASONS` reasons why sections left something out, and one for the rest."""
     by_reason: dict[str, list[str]] = {}
     for section in sections:
         reason = textwrap.shorten("; ".join(section.reasons) or section.omissions, REASON_WIDTH, placeholder=" …")

@@ -26,7 +26,9 @@ TYPES = {".jsonl": "application/jsonl", ".ipynb": "application/x-ipynb+json", ".
 
 
 def export(directory: Path, target: Path) -> None:
-    """Write a closed record to a new ZIP file.
+    """Verify a closed record, and write its files and RO-Crate metadata to the new ZIP file `target`.
+
+    A notebook that Jupyter has saved again since the record closed is exported with its original content.
 
     Raises RecordError if the record is not intact or not closed, or the file exists or cannot be written.
     """
@@ -36,16 +38,16 @@ def export(directory: Path, target: Path) -> None:
         raise RecordError(f"{directory}: {verified.verdict}: only closed, intact records are exported", hint)
     name, names = record.name_of(directory), verified.list_files()
     sizes = {file: (directory / file).stat().st_size for file in names}
-    viewed = {path.relative_to(directory).as_posix(): content for path, content in verified.viewed.items()}
-    sizes |= {file: len(content) for file, content in viewed.items()}
+    original_notebooks = {path.relative_to(directory).as_posix(): content for path, content in verified.viewed.items()}
+    sizes |= {file: len(content) for file, content in original_notebooks.items()}
     metadata = _build_metadata(name, json.loads(files.read(directory / RECORD)), sizes)
     try:
         with zipfile.ZipFile(target, "x", zipfile.ZIP_DEFLATED) as archive:
             archive.writestr(METADATA, json.dumps(metadata, indent=2, ensure_ascii=False))
             for file in names:
-                if file in viewed:
+                if file in original_notebooks:
                     entry = zipfile.ZipInfo.from_file(directory / file, f"{name}/{file}")
-                    archive.writestr(entry, viewed[file], zipfile.ZIP_DEFLATED)
+                    archive.writestr(entry, original_notebooks[file], zipfile.ZIP_DEFLATED)
                 else:
                     archive.write(directory / file, f"{name}/{file}")
     except FileExistsError as error:

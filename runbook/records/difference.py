@@ -70,8 +70,8 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
             f"{where}: {_format_difference(name, old, new)}" if where else _format_difference(name, old, new)
         )
     for history, others in ((before, after), (after, before)):
-        if alone := _list_unmatched_parts(history, others, titles):
-            lines[f"only in {history.opened['record']}"] = alone
+        if unmatched := _list_unmatched_parts(history, others, titles):
+            lines[f"only in {history.opened['record']}"] = unmatched
     return lines
 
 
@@ -94,8 +94,8 @@ def _rename_old_subjects(old: Mapping[Subject, str], new: Mapping[Subject, str])
     for side, states in enumerate((old, new)):
         for subject in (subject for subject in states if subject.group not in ("parameters", VERSIONS)):
             names[subject.group, subject.name.startswith(CHECK)][side].add(subject.name)
-    today = {(key[0], name): other for key, sides in names.items() for name, other in reworded(*sides).items()}
-    return {subject._replace(name=today.get(subject[:2], subject.name)): state for subject, state in old.items()}
+    new_names = {(key[0], name): other for key, sides in names.items() for name, other in reworded(*sides).items()}
+    return {subject._replace(name=new_names.get(subject[:2], subject.name)): state for subject, state in old.items()}
 
 
 def _list_unmatched_parts(history: History, other: History, titles: Mapping[str, str]) -> list[str]:
@@ -121,6 +121,7 @@ def _format_section_title(section: SectionHistory, titles: Mapping[str, str]) ->
 
 
 def _format_difference(name: str, old: str, new: str) -> str:
+    """Return `name: OLD → NEW` from the first lines of two states, with a remark if only their diffs differ."""
     (first, _, diff), (second, _, other) = old.partition("\n"), new.partition("\n")
     again = " (another difference)" if first == second and diff != other else ""
     return f"{name}: {first} → {second}{again}"

@@ -52,7 +52,7 @@ def expected_approvals(sections: Iterable[SectionHistory]) -> list[ExpectedAppro
 
 
 def may_ask_again(approvals: Sequence[ExpectedApproval]) -> bool:
-    """Return whether tasks end whose successors may start on a host that is changed later."""
+    """Return whether the apply may meet further gates: it changes several hosts, and ended tasks may move there."""
     hosts = {host for approval in approvals for gate in approval.gates for host in gate.get("hosts", ())}
     ends_tasks = any(app.is_share or not app.name for approval in approvals for app in approval.cost.apps)
     return ends_tasks and len(hosts) > 1

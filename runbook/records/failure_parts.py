@@ -16,7 +16,7 @@ from runbook.views.excerpts import evidence
 
 
 def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistory]) -> Entry:
-    """Return the parts of the error that ended the last of a chapter's `sections`."""
+    """Return a section's error as journal fields: message, hint, gate, host states, logs, findings, parameters."""
     if not isinstance(error, RunbookError):
         return {"message": f"{type(error).__name__}: {error}".removesuffix(": ")}
     parts = error.parts
@@ -41,6 +41,7 @@ def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistor
 
 
 def _convert_finding(finding: Finding) -> Entry:
+    """Return a finding as a JSON row, with the chapter that its command applies, if any."""
     row = {**asdict(finding), "involves": list(finding.involves)}
     if finding.offered_chapter:
         row["offered_chapter"] = finding.offered_chapter
@@ -48,6 +49,7 @@ def _convert_finding(finding: Finding) -> Entry:
 
 
 def _remove_passages(message: str, passages: Iterable[str]) -> str:
+    """Return `message` without the first occurrence of each passage, empty lines and a trailing colon."""
     for passage in passages:
         message = message.replace(passage, "", 1)
     return "\n".join(filter(None, message.split("\n"))).removesuffix(": ")

@@ -93,6 +93,7 @@ def names(directory: Path) -> list[str]:
 
 
 def sync_directory(directory: Path) -> None:
+    """Flush a directory to the disk, so that the names created or renamed in it survive a power loss."""
     handle = os.open(directory, os.O_RDONLY)
     try:
         os.fsync(handle)

@@ -48,6 +48,7 @@ class Filtering:
         return _format_attributes(self._sections[id(section)])
 
     def chapter(self, chapter: ChapterHistory) -> Markup:
+        """Return the `data-` attributes of a chapter: the hosts of all its sections, by kind of result."""
         reach = _create_empty_reach()
         for section in chapter.sections:
             for kind, places in self._sections[id(section)].items():

@@ -139,7 +139,7 @@ class ChapterHistory:
         return self.achieved_by(section for section in self.sections if section.completed)
 
     def achieved_by(self, kept: Iterable[SectionHistory]) -> Outcome:
-        """Return the outcome of the sections that are `kept`, and of the changes of all; `skipped` without any."""
+        """Return the worst outcome of the `kept` sections, at least `changed` if any section changed something."""
         changed = [Outcome.CHANGED] if self.has_changed else []
         return outcomes.of_chapter((*(section.outcome for section in kept), *changed))
 
@@ -326,7 +326,7 @@ class History:
         return any(restart["failed"] is not None for entry in self.undo_log.values() for restart in entry["restarts"])
 
     def _describe_open_restarts(self) -> list[str]:
-        """Return a line for each restart or rollback in the undo log that has begun and not ended."""
+        """Return a line for each begun rollback, and each restart of a running daemon, not known to have ended."""
         lines = []
         for host, entry in self.undo_log.items():
             for restart in entry["restarts"]:
@@ -346,6 +346,7 @@ class History:
         ] + self._describe_open_restarts()
 
     def _get_standing_if_cut_off(self, chapter: ChapterHistory) -> Sequence[str]:
+        """Return a chapter's own account of its changes if it died or the rollout was stopped; otherwise ()."""
         if self.stopped or chapter.interruption or chapter.outcome is Outcome.DIED:
             return chapter.standing
         return ()

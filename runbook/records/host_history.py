@@ -103,6 +103,7 @@ class ChangeFilter:
                 run.approvals.append({name: gate.get(name) for name in fields})
 
     def _is_selected(self, change: HostChange) -> bool:
+        """Return whether a change lies in the period, and concerns one of `hosts` if any are given."""
         moment = datetime.fromisoformat(change.time)
         if (self.since and moment < self.since) or (self.until and moment >= self.until):
             return False
@@ -124,7 +125,7 @@ def _build_empty_run(history: History, attempt: Attempt) -> ChangingRun:
 
 
 def _format_command_line(execution: Execution) -> str:
-    """Return the whole command of an operator, or else the main lines."""
+    """Return a script on one line: all of an operator's own command, or only the main lines of any other."""
     if execution.step != OWN_COMMAND:
         return "; ".join(execution.main_lines)
     return "; ".join(execution.text.rpartition(MAIN)[2].strip().splitlines())

@@ -54,7 +54,7 @@ def rows(outputs: Path) -> list[RecordRow]:
 
 
 def write(outputs: Path) -> None:
-    """Write the index of the records in a directory. Raises RecordError if that is not possible."""
+    """Replace `index.html` with a page of the directory's closed, readable records. Raises RecordError."""
     with _lock_directory(outputs):
         closed = [row for row in rows(outputs) if row.closed and not row.problem]
         files.replace(outputs / INDEX, render(closed).encode())

@@ -10,6 +10,7 @@ class Links:
     """The ids in the report of one record. A chapter or section that ran several times has an id for each run."""
 
     def __init__(self, history: History) -> None:
+        """Assign an id to each run of a chapter and to its sections. A chapter's last run gets the plain one."""
         self._ids: dict[int, str] = {}
         last_runs = {chapter.number: chapter for chapter in history.chapters}
         for run, chapter in enumerate(history.chapters, 1):

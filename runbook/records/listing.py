@@ -218,15 +218,15 @@ def on_hosts(row: RecordRow, history: History, hosts: Collection[str]) -> Record
     statuses: Counter[str] = Counter()
     drift = 0
     for chapter in history.chapters:
-        own = [
+        chapter_statuses = [
             step["status"]
             for section in chapter.sections
             for step in section.steps
             if any(name in hosts for name in (step["host"], *history.machines_of(step)))
         ]
-        statuses.update(own)
+        statuses.update(chapter_statuses)
         if _counts_drift(chapter.number, chapter.mode, chapter.superseded):
-            drift += sum(status in DIFFERING for status in own)
+            drift += sum(status in DIFFERING for status in chapter_statuses)
     if not statuses:
         return None
     failed = statuses[Status.FAILED] + statuses[Status.UNREACHABLE]
@@ -249,6 +249,7 @@ def contains(directory: Path, text: str) -> bool:
 
 
 def _list_searchable_texts(entry: journal.Entry) -> Iterator[str]:
+    """Yield every string in a journal entry; of an entry that has the parameters, only the operator's reason."""
     if "parameters" not in entry:
         yield from _walk_strings(entry)
         return

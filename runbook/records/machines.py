@@ -23,11 +23,11 @@ class Machines:
         return cls(roles, (parameters.get("mysql") or {}).get("host"))
 
     def of_step(self, step: Entry) -> Sequence[str]:
-        """Return the machines that a step has named, or else the one that keeps the data of its service."""
+        """Return a step's host if that is a machine, else its `machines`, else MySQL's or the registry's host."""
         if step["host"] in self.roles:
             return [step["host"]]
-        if named := step.get("machines"):
-            return list(named)
+        if machines := step.get("machines"):
+            return list(machines)
         if step["host"] == "mysql":
             return [self.mysql] if self.mysql else self._list_hosts_with_role("mesos_slave")[:1]
         if step["host"] == "registry":

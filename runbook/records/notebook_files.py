@@ -39,7 +39,7 @@ def to_bytes(notebook: Mapping[str, Any]) -> bytes:
 
 
 def format_cell(cell: Mapping[str, Any]) -> str:
-    """Return the sealed form of one cell, for `join_cells`."""
+    """Return a cell's JSON without the metadata that a viewer adds, and with its streams joined, for `join_cells`."""
     sealed = _copy_as_javascript(cell)
     metadata = sealed.get("metadata", {})
     sealed["metadata"] = {name: metadata[name] for name in _CELL_METADATA if name in metadata}
@@ -54,7 +54,7 @@ def format_cell(cell: Mapping[str, Any]) -> str:
 
 
 def join_cells(notebook: Mapping[str, Any], cells: Iterable[str]) -> bytes:
-    """Return the sealed form of a notebook whose cells were formatted by `format_cell`."""
+    """Return a notebook's bytes with these cells from `format_cell`, and metadata that no viewer changes."""
     metadata = notebook.get("metadata", {})
     sealed = _copy_as_javascript({name: metadata[name] for name in _NOTEBOOK_METADATA if name in metadata})
     kernel = metadata.get("kernelspec", {}).get("name") or "python3"
@@ -122,6 +122,7 @@ def dump_cell(cell: dict[str, Any]) -> str:
 
 
 def _split_lines(text: object) -> object:
+    """Return a text, or a list of texts, as a list of lines with their ends; any other value unchanged."""
     if isinstance(text, list) and all(isinstance(line, str) for line in text):
         text = "".join(text)
     if isinstance(text, str):

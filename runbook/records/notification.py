@@ -46,7 +46,7 @@ def words_of(command: str) -> list[str]:
 
 
 def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: str | None = None) -> None:
-    """Run the command, if there is one, with the directory and the outcome of a closed record as its last arguments.
+    """Run the notification command, if any, with a closed record's directory and outcome; `mailto:` mails troubles.
 
     `of_site` is the command in the parameters of the site. `note` is called if the command fails.
     """

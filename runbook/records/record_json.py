@@ -84,6 +84,7 @@ def seal(data: bytes) -> bytes:
 
 
 def _build_format_4_fields(history: History) -> dict[str, Any]:
+    """Return the scope and, where the record has them, its plan, retried record, expected gates and tests."""
     expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(history.sections)]
     optional = {"plan": history.inputs["plan"], "retried": history.inputs["retried"], "expected_gates": expected}
     optional["active_checks"] = list_active_checks(history.sections)  # no record before format 8 has any

@@ -66,7 +66,7 @@ def _list_troubles(run: Run) -> list[SectionHistory]:
 
 
 def _is_settled(section: SectionHistory, later: Sequence[Run]) -> bool:
-    """Return whether a later run has repeated a section or, for a user's own cell, has run the whole chapter."""
+    """Return whether a later run replaces a section's outcome. A user's own cell needs a whole run, or was a plan."""
     if any(new.settles(section) for run in later for new in run.sections):
         return True
     if section.number:

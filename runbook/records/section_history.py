@@ -107,6 +107,7 @@ class SectionHistory:
 
     @property
     def worst(self) -> Outcome:
+        """The outcome that follows from its steps, checks and refused gates, whatever the section reported."""
         refused = filter(outcomes.is_omitted, self.gates)
         return outcomes.of_section((*self.steps, *self.checks, *refused), self.mode)
 

@@ -54,7 +54,7 @@ def signing_with(reference: str | None) -> Iterator[None]:
 
 
 def add(directory: Path, reference: str | None, note: Callable[[str], None]) -> str:
-    """Sign the statements of a closed record, and return the fingerprint of the key.
+    """Add a signature to the statement files of a closed record, and return the fingerprint of the key.
 
     `reference` names the key (`keys.load`); None selects the key in the settings. A key never signs twice. Raises
     RecordError if the record has no statements, and SigningError if the key cannot sign.
@@ -81,6 +81,7 @@ def _list_signing_keys(envelope: Envelope) -> list[keys.SshPublicKey]:
 
 
 def _read_envelope(path: Path) -> Envelope:
+    """Return the signed statement in a file. Raises RecordError if it cannot be read or parsed."""
     try:
         return Envelope.parse(files.read(path))
     except ValueError as error:
@@ -90,7 +91,7 @@ def _read_envelope(path: Path) -> Envelope:
 def _sign_envelopes(
     unsigned: Mapping[str, Envelope], key: SigningKey, authority: str | None, note: Callable[[str], None]
 ) -> dict[str, Envelope]:
-    """Return the envelopes with a signature by `key`, and a timestamp by `authority` if it grants one."""
+    """Return the envelopes signed by `key`. Ask the server `authority` for timestamps; a failure goes to `note`."""
     signed = {}
     for name, envelope in unsigned.items():
         signature = EnvelopeSignature(key.public, key.sign(envelope.signed_text))

@@ -99,7 +99,7 @@ def _build_provenance(content: Content) -> dict[str, Any]:
 
 
 def _list_approved_gates(content: Content) -> Iterator[dict[str, Any]]:
-    """Yield the approved gates."""
+    """Yield each approved gate of `record.json` with its section's number, and without the field `answer`."""
     for section in _list_sections(content):
         for gate in section["gates"]:
             if gate["answer"] == "approved":
@@ -122,6 +122,7 @@ def _list_dependencies(content: Content) -> Iterator[dict[str, Any]]:
 
 
 def _build_verification(content: Content) -> dict[str, Any]:
+    """Return the SVR predicate of a `verify`: its time, its scope, and the properties that held."""
     return {
         "verifier": {"id": VERIFIER},
         "timeCreated": content["finished"],
@@ -131,7 +132,10 @@ def _build_verification(content: Content) -> dict[str, Any]:
 
 
 def _list_held_properties(content: Content) -> list[str]:
-    """Return the names of the properties that held each time they were examined. In format 3, omissions held too."""
+    """Return the names (no drift, chapter, section, check) that held in every `verify` run of the record.
+
+    In format 3, which has no scope, what was left out counts as held.
+    """
     verified = [chapter for chapter in content["chapters"] if chapter.get("mode", Mode.VERIFY) == Mode.VERIFY]
     content = {**content, "chapters": verified}  # a plan in the same record attests nothing
     scope = content.get("scope")

@@ -54,10 +54,12 @@ class Summary:
     def rows(self) -> list[tuple[str, ...]]:
         """Return a row per section, with the columns of `COLUMNS`. Its `earlier` runs come before it."""
         rows = []
-        waiting = list(self.earlier)
+        unlisted_earlier_runs = list(self.earlier)
         for section in self.chapter.sections:
-            rows += [_format_row(run, f"{run.title} (earlier run)") for run in waiting if section.repeats(run)]
-            waiting = [run for run in waiting if not section.repeats(run)]
+            rows += [
+                _format_row(run, f"{run.title} (earlier run)") for run in unlisted_earlier_runs if section.repeats(run)
+            ]
+            unlisted_earlier_runs = [run for run in unlisted_earlier_runs if not section.repeats(run)]
             rows.append(_format_row(section, section.title))
         return rows
 
@@ -79,6 +81,7 @@ class Summary:
         return [*failures, *self.limits(), *commands, *tests, *map(str, expected_approvals(self.chapter.sections))]
 
     def __rich__(self) -> Table:
+        """Return the table of sections for a terminal, coloured by outcome, with `remarks` below it."""
         table = Table(
             *self.COLUMNS, title=self.heading, caption=Text("\n".join(self.remarks())), caption_justify="left"
         )
@@ -90,6 +93,8 @@ class Summary:
         return "\n".join([self.heading, *("  ".join(filter(None, row)) for row in self.rows()), *self.remarks()])
 
     def _repr_html_(self) -> str:
+        """Return the table of sections for a notebook, coloured by outcome, with `remarks` below it."""
+
         def line(tag: str, cells: tuple[str, ...]) -> str:
             return "".join(f"<{tag}>{html.escape(cell)}</{tag}>" for cell in cells)
 

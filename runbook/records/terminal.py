@@ -118,6 +118,7 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
 def _list_script_rows(
     section: SectionHistory, selected: SelectedEvents, selection: Selection
 ) -> list[dict[str, object]]:
+    """Return JSON rows for the scripts and requests of the selected steps, and for those outside any step."""
     shown = [execution for step in selected.steps for execution in section.executions_of(step, [step["host"]])]
     identities = set(map(id, (*shown, *selection.other_executions(section))))
     return [execution.row() for execution in section.executions.all if id(execution) in identities]

@@ -144,7 +144,7 @@ def _verify_name(result: Verification, parsed: ParsedJournal) -> None:
 
 
 def _verify_open(result: Verification, parsed: ParsedJournal, chain: Chain) -> None:
-    """Verify a record without `record.json`, never closed or damaged. Add faults and notes to `result`."""
+    """Check the journal of a record without `record.json`, and why it lacks one. Add faults and notes to `result`."""
     directory, path, text = result.directory, result.directory / journal.NAME, parsed.text
     torn = journal.torn_end(path, text)
     result.faults += [fault for fault in journal.faults_of(path, parsed) if fault not in torn]
@@ -371,9 +371,11 @@ def _verify_previous(result: Verification, previous: Any, chain: Chain) -> None:
                 _report_missing(result, earlier, chain)
             except RecordError as error:
                 result.notes.append(f"{name}: the record before it was not compared: {error.message}")
-            alike = (other for other, link in chain.items() if link and link["sha256"] == previous["sha256"])
-            if also := [other for other in alike if other.partition("/")[0] != name]:
-                message = f"{earlier} is also the record before {also[0]}: both were closed at once, or one was added"
+            same_link = (other for other, link in chain.items() if link and link["sha256"] == previous["sha256"])
+            if siblings := [other for other in same_link if other.partition("/")[0] != name]:
+                message = (
+                    f"{earlier} is also the record before {siblings[0]}: both were closed at once, or one was added"
+                )
                 result.notes.append(f"{name}: {message}")
 
 
@@ -418,7 +420,7 @@ def _report_missing(result: Verification, earlier: str, chain: Chain) -> None:
 
 
 def had_envelope(directory: Path, digest: object) -> bool:
-    """Return whether a hash is one of the `envelope_digests` of a record."""
+    """Return whether a record's statement file has this hash now, or had it before further signatures were added."""
     with contextlib.suppress(RecordError, OSError):
         if sha256(files.read(directory / PROVENANCE)) == digest:  # as a rule, no signature was added since
             return True

@@ -41,7 +41,7 @@ def _is_leftover(name: str) -> bool:
 
 
 def recover_notebook(path: Path, digest: str) -> bytes | None:
-    """Return the bytes with this SHA-256 from which a viewer made a notebook; None if anything else has changed."""
+    """Return the original bytes, with this SHA-256, of a notebook that Jupyter saved again; None if it was edited."""
     if path.suffix != ".ipynb":
         return None
     with suppress(*_UNREADABLE):  # the caller reports the file as modified

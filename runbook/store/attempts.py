@@ -73,7 +73,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
 
 
 def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
-    """Return the attempts of all sites, the oldest first. Raises BackupError if the file of one cannot be read."""
+    """Return the unfinished restores of all sites, oldest first. Raises BackupError if a file cannot be read."""
     attempts = []
     for path in sorted(store.root.glob("restores/[0-9]*Z-*.json")):
         try:

@@ -104,12 +104,18 @@ class Backup:
             return None
 
         chosen = self.names() if names is None else list(names)
-        sample = {self.entry(name).stored: name for name in chosen}
-        fault_by_file = dict(zip(sample, run_concurrently(fault, sample.values(), workers=_READERS), strict=True))
+        name_by_stored_file = {self.entry(name).stored: name for name in chosen}
+        fault_by_file = dict(
+            zip(
+                name_by_stored_file,
+                run_concurrently(fault, name_by_stored_file.values(), workers=_READERS),
+                strict=True,
+            )
+        )
         return {name: text for name in chosen if (text := fault_by_file[self.entry(name).stored])}
 
     def require(self, names: Iterable[str] | None = None) -> None:
-        """Raise BackupError unless these entries, or all, can be read and are intact. Call it before any change."""
+        """Read these entries, or all; raise BackupError for damage or a wrong key. Call it before any change."""
         if self.manifest.recipients:
             by_size = sorted(self.manifest.entries, key=lambda name: self.entry(name).size)
             intact = (name for name in by_size if self.blobs.fault(self.entry(name).stored) is None)

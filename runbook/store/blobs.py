@@ -197,6 +197,7 @@ class Blobs:
             Path(name).unlink(missing_ok=True)
 
     def _move_into_place(self, handle: int, name: str, path: Path, *, durable: bool = True) -> None:
+        """Rename the temporary file `name` to `path`, creating its directory. With `durable`, sync it first."""
         with writing(self.root):
             if durable:
                 os.fsync(handle)
@@ -249,6 +250,7 @@ def writing(root: Path) -> Iterator[None]:
 
 
 def _raise_if_full(root: Path, error: BaseException | None) -> None:
+    """Raise StoreFull if `error` is a full disk or an exceeded quota; otherwise do nothing."""
     if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
         hint = f"make room on that disk of this machine ({os.uname().nodename}), as with `runbook backup prune`"
         raise StoreFull(f"{root}: cannot be written: {error.strerror}", f"{hint}, then repeat this command") from error

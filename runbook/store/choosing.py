@@ -15,7 +15,10 @@ WantedItems = Mapping[str, Callable[[str], bool]]
 
 
 def last(backups: Sequence[Backup], parts: Collection[str], wanted: WantedItems) -> Backup | None:
-    """Return the newest of `backups` (the oldest first) that is usable for `parts`; by default, for all its parts."""
+    """Return the newest of `backups` (oldest first) that is usable for `parts`, by default its own; or None.
+
+    Backups made by a restore never count, and those dated in the future only if all are.
+    """
     scheduled = [backup for backup in backups if not backup.manifest.before_restore]
     # If all are dated in the future, the clock of this machine is the likelier one to be wrong.
     routine = [backup for backup in scheduled if not backup.manifest.is_future] or scheduled
@@ -45,6 +48,7 @@ def _is_usable_for(
 
 
 def _may_hold_any(manifest: BackupManifest, part: str, items: Collection[str]) -> bool:
+    """Return whether a backup's part is usable, and holds or may hold at least one of `items`."""
     health = manifest.health(part)
     # If the directories of an app cannot be determined, the part `data` lacks the app itself.
     apps = {f"app {name}" for name in manifest.data_apps} if part == "data" else set()
@@ -52,7 +56,7 @@ def _may_hold_any(manifest: BackupManifest, part: str, items: Collection[str]) -
 
 
 def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str]) -> list[str]:
-    """Return a line for each of `backups` that is newer than `chosen`, and has its site and one of `parts`."""
+    """Return a note with the reason for skipping each newer backup that has the site of `chosen` and one of `parts`."""
     return [
         Note(
             f"skipped the newer backup {other.id}: {_explain_skip(other, chosen.manifest, parts or other.attempted)}",
@@ -73,8 +77,10 @@ def doubts(
     lines: list[str] = []
     for part in sorted(parts or chosen.manifest.parts):
         for loss in losses(manifests, chosen.manifest, part):
-            if own := loss.limit_to(wanted.get(part, lambda item: True)):
-                lines.append(Note.warning(f"warning: {own}; if that is a loss, use --backup {own.earlier.id}"))
+            if wanted_loss := loss.limit_to(wanted.get(part, lambda item: True)):
+                lines.append(
+                    Note.warning(f"warning: {wanted_loss}; if that is a loss, use --backup {wanted_loss.earlier.id}")
+                )
     if chosen.manifest.is_future:
         lines.append(Note.warning(f"warning: {chosen.id} is dated in the future; check the clock of this machine"))
     return lines

@@ -58,7 +58,7 @@ class Recipients:
         return sha256("\n".join(self.keys).encode())[:16] if self.keys else "plain"
 
     def encrypt(self, chunks: Iterable[bytes], write: Callable[[bytes], object]) -> None:
-        """Pass the encrypted stream to `write`. Errors of `chunks` and `write` are raised unchanged."""
+        """Pass the stream to `write`, encrypted if there are keys. Errors of `chunks` and `write` pass unchanged."""
         if not self.keys:
             for chunk in chunks:
                 write(chunk)
@@ -114,11 +114,13 @@ class Identities:
         abandoned = threading.Event()
 
         def put(piece: bytes) -> None:
+            """Queue a decrypted piece; raise EOFError to end the decryption once the reader has stopped."""
             if abandoned.is_set():
                 raise EOFError
             pieces.put(piece)
 
         def run() -> None:
+            """Decrypt the file into the queue, and end it with None or with the error."""
             try:
                 pyrage.decrypt_io(file, _Sink(put), list(self.keys))
             except Exception as error:  # noqa: BLE001 (raised by the reader)
@@ -170,6 +172,7 @@ class _Sink(io.RawIOBase):
         self.error: BaseException | None = None
 
     def write(self, data: Any) -> int:
+        """Pass `data` to the function, and return its length. Store and raise any exception."""
         try:
             self._write(bytes(data))
         except BaseException as error:

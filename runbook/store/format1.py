@@ -20,7 +20,7 @@ _LOST_SOFTWARE = re.compile(
 
 
 def health(part: str, summary: Mapping[str, Any], digests: Mapping[str, str], uncovered: Sequence[str]) -> PartHealth:
-    """Return the health of a part that was saved. `digests`: the SHA-256 of each entry that is not empty."""
+    """Return a part's items as far as its summary and entries name them. `digests`: SHA-256 by non-empty entry."""
     counts_any = not str(summary.get("text")).startswith("0 ")  # it begins with the number of apps or tables
     match part:
         case "apps" if counts_any:

@@ -202,7 +202,7 @@ class LossLedger(msgspec.Struct):
             self.losses = [loss for loss in self.losses if not loss.accepted or loss.time > needed_since]
 
     def _mark_restored_losses(self, undo: BackupManifest, part: str) -> None:
-        """Mark the losses that the restore behind `undo` repaired, and remove their dips from the ranges."""
+        """Mark a part's losses that a restore repaired, and forget their dips. `undo` is the backup made before it."""
         holds = undo.health(part).holds
         for loss in self.losses:
             if loss.part != part or loss.recovered:
@@ -216,19 +216,19 @@ class LossLedger(msgspec.Struct):
         if known := self.ranges.get(loss.part, {}).get(loss.item):
             known.forget_dips(loss.time)
 
-    def _is_routine_dip(self, loss: StoredLoss, known: ItemRange) -> bool:
+    def _is_routine_dip(self, loss: StoredLoss, item_range: ItemRange) -> bool:
         """Return whether a new loss counts as a normal dip: it repeats an earlier one, or may be the first weekend.
 
         One loss alone never hides a later fall to nothing.
         """
-        left = {loss.unit: loss.after}
+        remaining_size = {loss.unit: loss.after}
         for other in self.losses:
             is_same_measure = (other.item, other.unit) == (loss.item, loss.unit)
             is_recent_dip = other.recovered and not other.is_restored and loss.time - RECENT < other.time < loss.time
-            if is_same_measure and is_recent_dip and not find_lost_unit({loss.unit: other.after}, left):
+            if is_same_measure and is_recent_dip and not find_lost_unit({loss.unit: other.after}, remaining_size):
                 return True
-        is_young = loss.time - known.first_seen <= _RHYTHM
-        has_more_to_lose = find_lost_unit(left, {loss.unit: 0}) is not None
+        is_young = loss.time - item_range.first_seen <= _RHYTHM
+        has_more_to_lose = find_lost_unit(remaining_size, {loss.unit: 0}) is not None
         return is_young and has_more_to_lose and loss.after >= _DIP_SHARE * loss.before
 
     def _add_part(self, manifest: BackupManifest, part: str, previous: BackupManifest | None) -> None:
@@ -238,15 +238,15 @@ class LossLedger(msgspec.Struct):
         sizes = self._measure_items(manifest, part)
         new_losses = []
         for item, size in sizes.items():
-            known = ranges.setdefault(item, ItemRange(time, time))
-            unit = find_lost_unit(known.find_low(time), size)
+            item_range = ranges.setdefault(item, ItemRange(time, time))
+            unit = find_lost_unit(item_range.find_low(time), size)
             if unit and not self.is_volatile(item):
-                before, after = known.last[unit], size[unit]
+                before, after = item_range.last[unit], size[unit]
                 text = describe_fall(unit, before, after)
                 loss = StoredLoss(part, item, manifest.id, time, unit, before, after, text)
-                loss.is_exception = not self._is_routine_dip(loss, known)
+                loss.is_exception = not self._is_routine_dip(loss, item_range)
                 new_losses.append(loss)
-            known.add(time, size)
+            item_range.add(time, size)
         for loss in self.losses:
             amount = sizes.get(loss.item, {}).get(loss.unit, 0)
             if loss.part == part and not loss.recovered and amount >= LEVEL * loss.before:
@@ -260,14 +260,19 @@ class LossLedger(msgspec.Struct):
                 self._forget_dips(loss)
             if not any((other.item, other.found_in) == (loss.item, loss.found_in) for other in self.losses):
                 self.losses.append(loss)
-        for item in [item for item, known in ranges.items() if item not in sizes and known.last_seen < time - RECENT]:
+        for item in [
+            item for item, item_range in ranges.items() if item not in sizes and item_range.last_seen < time - RECENT
+        ]:
             if not any(ranges[item].last.values()):
                 del ranges[item]
 
     def _fill_part_loss(
         self, loss: StoredLoss, manifest: BackupManifest, previous: BackupManifest | None, *, has_others: bool
     ) -> bool:
-        """Add the missing items to the `loss` of a whole part. Return False if it is no loss, or `has_others`."""
+        """Name the items that are gone in the `loss` of a whole part, and return whether to keep that loss.
+
+        It is dropped if single items have losses of their own (`has_others`), or if too little is gone.
+        """
         if has_others:
             return False
         if previous is None:
@@ -290,11 +295,11 @@ class LossLedger(msgspec.Struct):
                 sizes.setdefault(item, {})[ITEMS] = int(item not in health.empty)
             return sizes
         if part == "database":
-            for item, known in self.ranges[part].items():
+            for item, item_range in self.ranges[part].items():
                 is_unread = (
                     item in health.lacks or f"database {item.removeprefix('table ').split('.')[0]}" in health.lacks
                 )
-                if known.last.get("rows") and not (health.may_hold(item) or is_unread):
+                if item_range.last.get("rows") and not (health.may_hold(item) or is_unread):
                     sizes.setdefault(item, {"rows": 0})
         count = len([item for item in health.content.union(health.lacks) if not self.is_volatile(item)])
         is_uncounted = health.unlisted or any(item.startswith(("database ", "repository ")) for item in health.lacks)

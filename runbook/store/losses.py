@@ -47,40 +47,40 @@ class ContentLoss:
 
 
 def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str) -> Iterator[ContentLoss]:
-    """Yield the losses of a part, the newest first, up to a major one.
+    """Compare a part of `later` with ever older backups of its site, and yield its losses, up to a major one.
 
     Of the others, these count: items that were emptied, those that shrank from one backup to the next and are still
     small, and the tables that were dropped last. Apps and images are removed routinely.
     """
-    now = later.health(part)
-    if part not in STATEFUL or now.unlisted or not now.is_usable:
+    after = later.health(part)
+    if part not in STATEFUL or after.unlisted or not after.is_usable:
         return
-    empty = now.empty
+    empty = after.empty
     has_dropped = False
-    small = read_sizes(later, part)
-    following = dict(small)
+    later_sizes = read_sizes(later, part)
+    next_backup_sizes = dict(later_sizes)
     for earlier in sorted(manifests, key=lambda manifest: manifest.started, reverse=True):
         if earlier.site != later.site or earlier.before_restore or earlier.started >= later.started:
             continue
-        then = earlier.health(part)
-        if not then.is_usable:
+        before = earlier.health(part)
+        if not before.is_usable:
             continue
         # Data directories are saved on request, so one that is missing was not asked for.
-        expected = then.content & now.holds if part == "data" else then.content.difference(now.lacks)
-        if (expected or then.unlisted) and 2 * len(now.content) <= len(expected):
-            yield ContentLoss(part, earlier, later, expected - now.content, is_major=True)
+        expected = before.content & after.holds if part == "data" else before.content.difference(after.lacks)
+        if (expected or before.unlisted) and 2 * len(after.content) <= len(expected):
+            yield ContentLoss(part, earlier, later, expected - after.content, is_major=True)
             return
         sizes = read_sizes(earlier, part)
-        has_shrunk = find_shrunk(sizes, following)
-        following |= sizes
-        if shrunk := {item: text for item, text in find_shrunk(sizes, small).items() if item in has_shrunk}:
-            small = {item: amounts for item, amounts in small.items() if item not in shrunk}
+        has_shrunk = find_shrunk(sizes, next_backup_sizes)
+        next_backup_sizes |= sizes
+        if shrunk := {item: text for item, text in find_shrunk(sizes, later_sizes).items() if item in has_shrunk}:
+            later_sizes = {item: amounts for item, amounts in later_sizes.items() if item not in shrunk}
             empty -= shrunk.keys()
             yield ContentLoss(part, earlier, later, frozenset(shrunk), is_major=False, shrunk=shrunk)
         lost = expected & empty
         empty -= lost
         if not has_dropped:
-            dropped = {item for item in then.holds.difference(now.holds, now.lacks) if item.startswith("table ")}
+            dropped = {item for item in before.holds.difference(after.holds, after.lacks) if item.startswith("table ")}
             has_dropped = bool(dropped)
             lost |= dropped
         if lost:
@@ -90,7 +90,7 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
 def recent_losses(
     manifests: Sequence[BackupManifest], later: BackupManifest, part: str, now: datetime
 ) -> Iterator[ContentLoss]:
-    """Yield the major `losses` and shrunk items of the last `REPORTED`. Released; warnings come from the ledger."""
+    """Yield the major losses and shrunk items of the last `REPORTED`. Only for users' code of earlier releases."""
     for loss in losses(manifests, later, part):
         noticed = min(other.started for other in (*manifests, later) if other.started > loss.earlier.started)
         if (loss.is_major or loss.shrunk) and noticed > now - REPORTED:

@@ -118,6 +118,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """Return whether this backup is of the site of `other`, and is known to have all that `other` can restore."""
 
         def covered(part: str) -> bool:
+            """Return whether this backup has all items of the other's part, or that part is unusable anyway."""
             own, theirs = self.health(part), other.health(part)
             has_all = (
                 own.holds >= theirs.holds and own.filled >= theirs.filled and theirs.unlisted in ("", own.unlisted)

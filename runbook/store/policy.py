@@ -36,7 +36,7 @@ def in_words(keep: KeepParameters) -> str:
 
 
 def selected_times(times: Mapping[str, datetime], keep: KeepParameters) -> dict[str, list[str]]:
-    """Return the rules that select each name, given its time. Periods are in this machine's time zone."""
+    """Apply the retention rules to backups' times. Return the rules that keep each name; periods are in local time."""
     names = sorted(times, key=times.__getitem__, reverse=True)
     if not names:
         return {}
@@ -97,6 +97,7 @@ def _select_by_part(routine: Sequence[Backup], keep: KeepParameters) -> dict[str
 
 
 def _describe_rules(rules_by_part: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return each rule once, with the parts for which it keeps a backup: `daily (for apps, database)`."""
     parts_by_rule: dict[str, list[str]] = {}
     for part, rules in rules_by_part.items():
         for rule in rules:
@@ -127,6 +128,7 @@ def _take_first(names: list[str], count: int) -> list[str]:
 
 
 def _parse_period(period: str) -> Counter[str]:
+    """Return the amount of each unit in a period: `1y6m` gives {"y": 1, "m": 6}."""
     amounts: Counter[str] = Counter()
     for number, unit in re.findall(r"(\d+)(\D)", period.lower()):
         amounts[unit] += int(number)

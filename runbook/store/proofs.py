@@ -89,11 +89,13 @@ def refuted(backup: _Annotatable) -> set[str]:
 def keep_proofs(backup: _Annotatable, record: str, results: Mapping[str, ProofResult]) -> None:
     """Add a run's results to the annotation beside a backup. `NOT_TRIED` replaces no verdict. Raises RecordError."""
     now = datetime.now(UTC)
-    proofs = proofs_of(backup)
+    proofs_by_part = proofs_of(backup)
     for part, result in results.items():
-        has_verdict = part in proofs and proofs[part].result is not ProofResult.NOT_TRIED
+        has_verdict = part in proofs_by_part and proofs_by_part[part].result is not ProofResult.NOT_TRIED
         if result is not ProofResult.NOT_TRIED or not has_verdict:
-            proofs[part] = PartProof(result, now, record)
-    verdicts = {part: proof.result for part, proof in proofs.items() if proof.result is not ProofResult.NOT_TRIED}
+            proofs_by_part[part] = PartProof(result, now, record)
+    verdicts = {
+        part: proof.result for part, proof in proofs_by_part.items() if proof.result is not ProofResult.NOT_TRIED
+    }
     holds = set(verdicts.values()) == {ProofResult.EQUAL}
-    RestoreProof(now, record, tuple(verdicts), holds, proofs).keep(backup)
+    RestoreProof(now, record, tuple(verdicts), holds, proofs_by_part).keep(backup)

@@ -69,6 +69,7 @@ def _require_no_loss_after(
 
 
 def _require_removable(name: str, retention: Retention, losing: Collection[str]) -> None:
+    """Raise BackupError if a backup is protected, or has the last copy of an item that is not in `losing`."""
     hint = "nothing was removed; run `runbook backup prune` again"
     if name in retention.protected:
         raise BackupError(f"{name} must stay: {retention.protected[name]}", hint)
@@ -88,7 +89,7 @@ def _has_later_copies(name: str, others: Sequence[Backup]) -> bool:
 
 
 def _require_intact(backups: Sequence[Backup]) -> None:
-    """Raise BackupError if one of the backups that replace others is damaged. A shared file is read once."""
+    """Read all files of these backups, a shared one once, and raise BackupError if any is damaged."""
     intact: set[str] = set()
     for backup in backups:
         unread = {entry.stored: name for name, entry in backup.manifest.entries.items() if entry.stored not in intact}

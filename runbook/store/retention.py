@@ -37,7 +37,7 @@ class Retention:
         attempts: Iterable[RestoreAttempt],
         ledgers: Mapping[str, LossLedger | BackupError] | None = None,
     ) -> Retention:
-        """Return the retention of all backups of a store, which are given the oldest first.
+        """Return which of a store's backups (oldest first) must stay and why, and which have an item's last copy.
 
         `ledgers`: for each site its ledger, or why that cannot be read. By default, the stored ones.
         """
@@ -197,6 +197,7 @@ class _HeldItems:
         self._largest: ItemSizes = {}
 
     def add(self, health: PartHealth, sizes: ItemSizes) -> None:
+        """Add the items of one more copy, and keep the largest size of each."""
         self._holds |= health.holds
         self._filled |= health.filled
         self._unlisted.add(health.unlisted)

@@ -90,7 +90,11 @@ class Store(StoreDirectory):
 
     @contextmanager
     def writer(self, site: str, recipients: Recipients) -> Iterator[BackupWriter]:
-        """Begin a backup. Without `finish` it never appears, but the next one reuses its files. Raises BackupError."""
+        """Lock the store, clear its temporary files, upgrade its format, and yield the writer of a new backup.
+
+        Without `finish` the backup never appears, but the next one reuses its files. Raises BackupError, also if it
+        would be unencrypted in a directory that others can enter.
+        """
         with self.locked():
             with writing(self.root):
                 if not recipients.keys and self.root.stat().st_mode & 0o077:
@@ -177,6 +181,7 @@ class Store(StoreDirectory):
 
 
 def _require_empty(root: Path) -> None:
+    """Raise BackupError if `root` has anything but temporary files and those of a file system or file manager."""
     if not all(name.startswith(files.TEMPORARY) or is_stray(name) for name in os.listdir(root)):
         raise BackupError(
             f"{root}: is not empty, and is not a directory of backups", "name a new or an empty directory"

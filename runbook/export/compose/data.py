@@ -12,7 +12,8 @@ Json = dict[str, Any]
 
 
 def prepare(app: PlannedApp, decisions: Decisions, project: Json, names: set[str]) -> None:
-    """Add both services to `project`, and record the data to move in the app. Their names are added to `names`.
+    """Add the services that fill and check an app's volumes to `project`, and their names to `names`. Also adjust the
+    app's mounts, make its containers wait for the check, and add the data to move to `app.moves`.
 
     Raises ParameterError for a wrong `may_be_empty`.
     """

@@ -21,10 +21,7 @@ _HOST = "DOCKER-HOST"
 
 
 def lead(plan: ExportPlan) -> list[str]:
-    """Store the new address in each way of each app.
-
-    Return the /etc/hosts entries of the apps that stay on Marathon.
-    """
+    """Store each app's new addresses and kept names in `reach`. Return /etc/hosts entries for those on Marathon."""
     for app in plan.apps:
         app.has_service_names = not app.decided.host_network or app.stays
         if app.is_written and not app.workload.is_isolated:
@@ -56,7 +53,7 @@ def _assign_service_addresses(app: PlannedApp) -> None:
 
 
 def settings(app: PlannedApp, published: set[tuple[int, str]]) -> Json:
-    """Return the network settings of an app's service. Add the host ports that it takes to `published`."""
+    """Return the network settings of an app's service. Add its host ports to `published`, and remarks to its ledger."""
     _report_balancer(app)
     if app.on_host_network:
         _claim_ports_on_host_network(app, published)
@@ -105,10 +102,7 @@ def _publish_port(app: PlannedApp, port: AppPort, published: set[tuple[int, str]
 
 
 def _claim_host_port(app: PlannedApp, port: AppPort, number: int, published: set[tuple[int, str]]) -> bool:
-    """Add a host port to `published`, and return True.
-
-    Return False if it is taken, or the app has several instances.
-    """
+    """Add a host port to `published` and return True, unless it is taken or the app has several instances."""
     claimed = {(number, protocol) for protocol in port.protocols}
     if app.workload.instances.value > 1 or not published.isdisjoint(claimed):
         return False

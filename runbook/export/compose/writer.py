@@ -69,7 +69,7 @@ class ProjectBuilder:
     _needed: dict[str, None] = field(default_factory=dict)
 
     def build(self) -> Json:
-        """Return the services with their volumes and secrets. The containers of a pod share the first one's network."""
+        """Return the app's Compose project, and update `names`, `published` and the ledger. A pod has one network."""
         app, workload = self.app, self.app.workload
         shared, network = self._build_shared_settings(), compose_network.settings(app, self.published)
         services: dict[str, Json] = {}
@@ -96,19 +96,21 @@ class ProjectBuilder:
     def _needs_prepared_sandbox(self, container: Executable) -> bool:
         """Return whether a helper must fill the sandbox or set its owner.
 
-        If so, add a remark that replicas share it.
+        Adds remarks to the ledger on a user who is given by name, and on replicas that share the sandbox.
         """
-        places = [download.at for download in container.downloads]
-        places += [mount.at for mount in container.mounts if mount.kind == "sandbox"]
+        needing_fields = [download.at for download in container.downloads]
+        needing_fields += [mount.at for mount in container.mounts if mount.kind == "sandbox"]
         user = users.user_of(container, self.app.decided)
         if not container.by_docker and user.value not in ("", "root"):
-            places.append(user.at)
+            needing_fields.append(user.at)
             if not users.numbers(user.value):
                 reason = "the image must have this user, and fetched files belong to root"
                 user.at.approximated(reason, users.HINT, users.USER)
-        if places and self.app.workload.instances.value > 1:
-            places[0].approximated("all instances share one sandbox", "check that they do not write to it", SHARED)
-        return bool(places)
+        if needing_fields and self.app.workload.instances.value > 1:
+            needing_fields[0].approximated(
+                "all instances share one sandbox", "check that they do not write to it", SHARED
+            )
+        return bool(needing_fields)
 
     def _build_shared_settings(self) -> Json:
         """Return the settings that all services of the app share, and record their conversion in the ledger."""
@@ -219,10 +221,7 @@ class ProjectBuilder:
         return environment
 
     def _build_healthcheck(self, container: Executable) -> Json | None:
-        """Return the container's first health check for Compose, or None.
-
-        Add remarks on it, and refuse all other checks.
-        """
+        """Return the first health check for Compose, or None. Add a remark on it, and refuse all other checks."""
         for check in container.readiness:
             check.at.refused(
                 "Compose has no readiness checks", "make it the health check if others must wait for it", CHECK
@@ -263,10 +262,7 @@ class ProjectBuilder:
         return entries
 
     def _build_mount_source(self, mount: MountedVolume, sandbox: Json) -> Json:
-        """Return the type and source of a mount.
-
-        Declare its volume if it needs one, and add remarks on shared files.
-        """
+        """Return a mount's type and source. Declare its volume if it needs one, and add remarks on shared files."""
         if mount.kind == "sandbox":
             options: Json = {"nocopy": True}  # Mesos' bind mount hid the files of the image
             if mount.source != ".":

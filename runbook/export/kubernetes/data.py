@@ -54,6 +54,7 @@ class _DataObjects:
     controller: Json
 
     def __post_init__(self) -> None:
+        """Derive the app's pod spec, the fill pods' name and labels, and the numbers of the instances."""
         self.pod: Json = self.controller["spec"]["template"]["spec"]
         self.name = f"{self.app.name}--fill"
         self.labels = {"app.kubernetes.io/name": self.name}  # the app's Services must not select these pods

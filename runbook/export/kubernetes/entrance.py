@@ -27,7 +27,7 @@ _GATEWAY_API = "gateway.networking.k8s.io/v1"
 
 
 def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json]:
-    """Return the Ingresses or routes of an app, and mark its routed virtual hosts. New names are added to `taken`."""
+    """Return an app's Ingresses or routes, set `entrance` on each routed host, and update `taken` and the ledger."""
     _report_settings(app)
     main = app.reach.destinations.get(app.name)
     for site in app.reach.virtual_hosts:
@@ -42,7 +42,7 @@ def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json
 
 
 def gateway(plan: ExportPlan) -> Json | None:
-    """Return the Gateway to which all routes belong, if there are any."""
+    """Return the Gateway with a listener for HTTP and each certificate; None without `gateway_class` or routes."""
     decisions = plan.decisions
     sites = [(app, site) for app in plan.apps for site in app.reach.virtual_hosts if site.entrance]
     if not decisions.gateway_class or not sites:
@@ -99,14 +99,14 @@ def _decide_whether_to_route(app: PlannedApp, site: VirtualHost, decisions: Deci
     front, decided = site.front, app.decided.ingress
     if decided is False:
         return False
-    lost: list[tuple[Cursor, str]] = [(at, "add the setting in patches/") for at in front.route_guards]
+    lost_protections: list[tuple[Cursor, str]] = [(at, "add the setting in patches/") for at in front.route_guards]
     if front.redirect is not None and not _has_redirect(site, decisions):
-        lost.append((front.redirect, "decide `tls`, with `gateway_class` or `ingress_controller`"))
-    is_published = (decided or not (front.doubt or lost)) and not (app.stays and lost)
+        lost_protections.append((front.redirect, "decide `tls`, with `gateway_class` or `ingress_controller`"))
+    is_published = (decided or not (front.doubt or lost_protections)) and not (app.stays and lost_protections)
     if front.doubt and not is_published:
         reason = f"{front.doubt}; the Ingress is held back, because it may make the app public"
         front.at.approximated(reason, "check who can reach the new entrance, and decide `ingress`", HELD_BACK)
-    for at, hint in lost:
+    for at, hint in lost_protections:
         if is_published:
             reason = "the Ingress lacks this setting, and makes the app public without it"
             at.refused(reason, hint if at is front.redirect else f"{hint}, and `accept` this remark", EXPOSURE)
@@ -119,7 +119,7 @@ def _decide_whether_to_route(app: PlannedApp, site: VirtualHost, decisions: Deci
 
 
 def _report_tls(front: Frontend, host: str, decisions: Decisions) -> None:
-    """Add a remark if a virtual host has no certificate decided, or if the controller may redirect its HTTP."""
+    """Add a remark if a host has no certificate, or the controller may redirect its HTTP; none with `tls: false`."""
     if decisions.tls is False:
         return
     if not decisions.certificate_of(host):
@@ -141,7 +141,7 @@ def _has_redirect(site: VirtualHost, decisions: Decisions) -> bool:
 
 
 def _build_ingresses(app: PlannedApp, sites: list[VirtualHost], decisions: Decisions, taken: set[str]) -> list[Json]:
-    """Return the Ingresses for these virtual hosts, with any Traefik Middleware. Redirected hosts get their own."""
+    """Return one Ingress for plain hosts, and one (named in `taken`) for redirected ones, with any Middleware."""
     result: list[Json] = []
     for redirects in (False, True):
         chosen = [site for site in sites if _has_redirect(site, decisions) == redirects]

@@ -44,7 +44,7 @@ def metadata(app: PlannedApp) -> Json:
 
 
 def objects(app: PlannedApp, decisions: Decisions, taken: set[str]) -> list[Json]:
-    """Return the Services of an app, and store its new addresses in `app.reach`. Their names are added to `taken`."""
+    """Return an app's Services, and add their names to `taken`, its new addresses to `app.reach`, and remarks."""
     _assign_destinations(app, taken)
     _report_pod_network(app)
     if _API_SERVER in app.reach.destinations and app.namespace in (None, "default"):
@@ -102,10 +102,7 @@ def _assign_destinations(app: PlannedApp, taken: set[str]) -> None:
 
 
 def _assign_main_service(app: PlannedApp, way: Way, main: NewDestination) -> None:
-    """Point a way to the app's main Service, at its old number if that is free.
-
-    Add a remark if a fixed port changes.
-    """
+    """Point a way to the main Service, at its old port number if that is free. Add a remark if a fixed one changes."""
     if way.port is None or (way.number and way.lead_to(main, way.number)):
         return
     way.lead_to(main, number_of(app, way.port))
@@ -115,7 +112,12 @@ def _assign_main_service(app: PlannedApp, way: Way, main: NewDestination) -> Non
 
 
 def _needs_headless(app: PlannedApp) -> bool:
-    """Return whether the app gets a headless Service, which lists pods like Mesos-DNS but cannot remap ports."""
+    """Return whether the app gets a headless Service, which resolves to the address of each pod.
+
+    Never if clients used another port number than the container's, since it cannot remap ports. Otherwise if each task
+    had its own IP address, or if the app has a fixed port and either several instances or its own Mesos-DNS name in its
+    settings.
+    """
     ways, stable = app.reach.by(Via.TASK_NAME), app.reach.stable
     if any(way.port and way.number not in (0, way.port.number) for way in ways):
         return False
@@ -123,8 +125,8 @@ def _needs_headless(app: PlannedApp) -> bool:
         return False
     if app.workload.has_own_address:
         return True
-    named = (host for text in app.workload.texts for host, _ in mentions.old_addresses(text.original, ()))
-    has_peers = app.workload.instances.value > 1 or reach.task_name(app.item.id) in map(reach.canonical, named)
+    mentioned = (host for text in app.workload.texts for host, _ in mentions.old_addresses(text.original, ()))
+    has_peers = app.workload.instances.value > 1 or reach.task_name(app.item.id) in map(reach.canonical, mentioned)
     return has_peers and any(way.number for way in ways)
 
 
@@ -177,11 +179,12 @@ def _select_published_ports(app: PlannedApp, decisions: Decisions) -> _Ports:
 
 
 def _is_restricted(app: PlannedApp, way: Way) -> bool:
+    """Return whether the load balancer kept some or all clients from this service port."""
     return way.clients is not Audience.PUBLIC or (way.port is not None and app.balancing.is_restricted(way.port))
 
 
 def _report_lost_service_port(app: PlannedApp, way: Way, published: list[AppPort]) -> None:
-    """Add a remark if the load balancer offered this service port, and no Service exposes it."""
+    """Add a remark if clients may have used this port of the load balancer, and it is not among `published`."""
     if way.port is None or way.front is None or way.port in published:
         return
     if way.front.redirect is not None or (way.front.routes and not way.number):
@@ -209,13 +212,13 @@ def _report_pod_network(app: PlannedApp) -> None:
 def _build_service(app: PlannedApp, destination: NewDestination, kind: str | None) -> list[Json]:
     """Return a Service. If `stays` is decided, also return the EndpointSlice with the app's addresses on Marathon."""
     names: set[str] = set()
-    named = [
+    named_ports = [
         (unused(dns_label(port.name or f"{protocol}-{number}"), names), number, protocol.upper(), port)
         for (number, protocol), port in destination.ports.items()
     ]
     entries = [
         {"name": name, "port": number, "targetPort": port.number, "protocol": protocol}
-        for name, number, protocol, port in named
+        for name, number, protocol, port in named_ports
     ]
     spec: Json = {"type": kind, "selector": None if app.stays else selector(app), "ports": entries or None}
     if destination.is_direct:  # Mesos-DNS listed a task whatever its health
@@ -228,7 +231,9 @@ def _build_service(app: PlannedApp, destination: NewDestination, kind: str | Non
     old: Json = {"endpoints": [], "ports": []}
     if stable := app.reach.stable:
         old["endpoints"] = [{"addresses": [host], "conditions": {"ready": True}} for host in stable.hosts]
-        old["ports"] = [{"name": name, "port": stable.numbers[port], "protocol": of} for name, _, of, port in named]
+        old["ports"] = [
+            {"name": name, "port": stable.numbers[port], "protocol": of} for name, _, of, port in named_ports
+        ]
     labels = {"kubernetes.io/service-name": destination.name, "endpointslice.kubernetes.io/managed-by": "runbook"}
     head = {**head, "name": f"{destination.name}-marathon", "labels": {**head["labels"], **labels}}
     kinds = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}

@@ -65,9 +65,9 @@ def report_too_few_nodes(app: PlannedApp, pod: Json) -> None:
 def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
     """Return the affinities and spread constraints of a pod, and record each constraint's conversion in the ledger."""
     # Marathon counts only tasks of the current version. A StatefulSet ends the old pod first, and has no such label.
-    version = None if is_stateful else ["pod-template-hash"]
-    nodes: list[Json] = []
-    pods: dict[str, list[Json]] = {}
+    same_version_keys = None if is_stateful else ["pod-template-hash"]
+    node_terms: list[Json] = []
+    pod_terms: dict[str, list[Json]] = {}
     spread: dict[str, Json] = {}
     for rule in app.workload.constraints:
         if app.decided.run_on is not None and _chooses_nodes(rule):
@@ -75,14 +75,20 @@ def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
             continue
         if not (key := _choose_node_label(rule, plan.decisions)):
             continue
-        term = {"labelSelector": {"matchLabels": selector(app)}, "matchLabelKeys": version, "topologyKey": key}
+        term = {
+            "labelSelector": {"matchLabels": selector(app)},
+            "matchLabelKeys": same_version_keys,
+            "topologyKey": key,
+        }
         if rule.attribute != "hostname" and rule.operator in ("UNIQUE", "GROUP_BY", "MAX_PER"):
-            nodes.append({"key": key, "operator": "Exists"})  # a node without the label would take any number of pods
+            node_terms.append(
+                {"key": key, "operator": "Exists"}
+            )  # a node without the label would take any number of pods
         if rule.operator == "UNIQUE" or (rule.operator, rule.value) == ("MAX_PER", "1"):
-            pods.setdefault("podAntiAffinity", []).append(term)
+            pod_terms.setdefault("podAntiAffinity", []).append(term)
             rule.at.mapped("podAntiAffinity")
         elif rule.operator == "CLUSTER" and not rule.value:
-            pods.setdefault("podAffinity", []).append(term)
+            pod_terms.setdefault("podAffinity", []).append(term)
             rule.at.mapped("podAffinity")
         elif rule.operator == "GROUP_BY":
             spread[key] = {**_translate_group_by(rule, is_stateful), **term}
@@ -91,18 +97,20 @@ def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
                 "Kubernetes has no upper limit for each node or zone", "spread the pods with GROUP_BY", NO_EQUIVALENT
             )
         elif values := _translate_constraint_values(rule, plan):
-            nodes.append({"key": key, "operator": "NotIn" if rule.operator == "UNLIKE" else "In", "values": values})
+            node_terms.append(
+                {"key": key, "operator": "NotIn" if rule.operator == "UNLIKE" else "In", "values": values}
+            )
     if app.decided.run_on is None:
         bound = _pin_to_data_nodes(app, plan.decisions)
     else:
         bound = _pin_to_decided_nodes(app, plan.decisions)
     pinned = {"key": _HOSTNAME, "operator": "In", "values": bound}
-    if bound and pinned not in nodes:
-        nodes.append(pinned)
+    if bound and pinned not in node_terms:
+        node_terms.append(pinned)
     affinity: Json = (
-        {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": nodes}]}}} if nodes else {}
+        {"nodeAffinity": {_REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": node_terms}]}}} if node_terms else {}
     )
-    affinity |= {kind: {_REQUIRED: terms} for kind, terms in pods.items()}
+    affinity |= {kind: {_REQUIRED: terms} for kind, terms in pod_terms.items()}
     return {"affinity": affinity or None, "topologySpreadConstraints": list(spread.values()) or None}
 
 
@@ -145,10 +153,7 @@ def _translate_group_by(rule: PlacementRule, is_stateful: bool) -> Json:
 
 
 def _translate_constraint_values(rule: PlacementRule, plan: ExportPlan) -> list[str]:
-    """Return the node label values that match a Marathon constraint, and record the conversion in the ledger.
-
-    Return [] if no valid list exists.
-    """
+    """Return the node label values that match a constraint, or [] if none are valid. Record that in the ledger."""
     values = rule.listed
     if not values:
         known = {slave[rule.attribute] for slave in plan.content.slaves if rule.attribute in slave}
@@ -171,10 +176,7 @@ def _translate_constraint_values(rule: PlacementRule, plan: ExportPlan) -> list[
 
 
 def _pin_to_data_nodes(app: PlannedApp, decisions: Decisions) -> list[str]:
-    """Return the nodes with the host data that a pod needs, and add a remark.
-
-    Return [] if there are none, or they are unknown.
-    """
+    """Return the nodes with the host data that a pod needs ([] if unknown), and add a remark; [] if it needs none."""
     needed = [volume for volume in data_volumes(app) if volume.is_on_host and volume.is_needed]
     if not needed:
         return []

@@ -109,8 +109,8 @@ class PodBuilder:
                     port.at.refused("another port of the app has the same number", "use the Service", ADDRESS)
         return entries
 
-    def _build_env_entries(self, container: Executable, inside: Iterable[SecretKey]) -> list[Json]:
-        """Return the container's `env` list, followed by the secrets in `inside`.
+    def _build_env_entries(self, container: Executable, command_secrets: Iterable[SecretKey]) -> list[Json]:
+        """Return the container's `env` list, followed by the secrets in `command_secrets`.
 
         Record each variable in the ledger, and omit names that Kubernetes may reject.
         """
@@ -130,7 +130,7 @@ class PodBuilder:
                 entries.append({"name": name, "valueFrom": {"fieldRef": {"fieldPath": _FIELDS[value]}}})
             else:
                 entries.append({"name": name, "value": escaped(value)})
-        return [*entries, *(self._build_secret_reference(secret.key, secret) for secret in inside)]
+        return [*entries, *(self._build_secret_reference(secret.key, secret) for secret in command_secrets)]
 
     def _build_secret_reference(self, name: str, secret: SecretKey) -> Json:
         return {"name": name, "valueFrom": {"secretKeyRef": {"name": self.app.name, "key": secret.key}}}
@@ -166,7 +166,7 @@ class PodBuilder:
         return entries
 
     def _add_storage(self, mount: MountedVolume) -> str:
-        """Add the volume or claim of a mount, and return its name."""
+        """Add a mount's volume or claim, and return its name. Add a remark on Docker's socket or an unknown size."""
         if mount.kind == "secret":
             items = [{"key": mount.source, "path": mount.source}]
             return self._add_volume("secret", mount.source, {"secret": {"secretName": self.app.name, "items": items}})
@@ -219,6 +219,7 @@ class PodBuilder:
 
 
 def _is_host_alias(name: str, address: str) -> bool:
+    """Return whether `name` is a DNS name and `address` an IPv4 address, as `hostAliases` requires."""
     octets = address.split(".")
     is_address = len(octets) == 4 and all(
         re.fullmatch("0|[1-9][0-9]{0,2}", part) and int(part) < 256 for part in octets
@@ -248,17 +249,17 @@ def _build_resources(container: Executable) -> Json:
     """
     cpus, mem = container.cpus.into("resources.requests.cpu"), container.mem.into("resources: request and limit")
     disk, gpus = container.disk.into("resources.requests.ephemeral-storage"), container.gpus.into("resources.limits")
-    most: dict[str, float | None] = {"cpus": None, "mem": memory_limit(container)}
+    ceilings: dict[str, float | None] = {"cpus": None, "mem": memory_limit(container)}
     for name, limit in container.limits.items():
-        most[name] = limit.into("resources.limits") and max(limit.value or 0, cpus if name == "cpus" else mem)
+        ceilings[name] = limit.into("resources.limits") and max(limit.value or 0, cpus if name == "cpus" else mem)
     requests = {
         "cpu": _format_millicores(cpus),
         "memory": _format_mebibytes(mem),
         "ephemeral-storage": _format_mebibytes(disk),
     }
     limits = {
-        "cpu": _format_millicores(most["cpus"]),
-        "memory": _format_mebibytes(most["mem"]),
+        "cpu": _format_millicores(ceilings["cpus"]),
+        "memory": _format_mebibytes(ceilings["mem"]),
         "nvidia.com/gpu": gpus or None,
     }
     return {"requests": requests, "limits": limits}

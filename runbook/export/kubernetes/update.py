@@ -39,7 +39,7 @@ def strategy(app: PlannedApp, pod: Json) -> Json:
 
 
 def report_stateful(app: PlannedApp) -> None:
-    """Add a remark that a StatefulSet replaces one pod at a time. Raises ParameterError if `update` is decided."""
+    """Record a StatefulSet's upgrade strategy, with a remark if it differs. ParameterError if `update` is decided."""
     if app.decided.update:
         message = "has no effect: the app becomes a StatefulSet, which always stops one instance and then starts it"
         raise ParameterError.of(Path(FILE), f"apps.{app.item.id}.update", message, "remove it")
@@ -63,10 +63,7 @@ def _apply_update_decision(app: PlannedApp, pod: Json, count: int) -> tuple[int,
 
 
 def _translate_upgrade_strategy(app: PlannedApp, pod: Json, count: int) -> tuple[int, int]:
-    """Return maxUnavailable and maxSurge for Marathon's strategy.
-
-    Stop one pod first, with a remark, if ports require it.
-    """
+    """Return maxUnavailable and maxSurge for Marathon's strategy. If ports require it, stop a pod first and remark."""
     healthy, over = app.workload.upgrade.into("strategy")
     unavailable, surge = count - math.ceil(count * healthy), math.floor(count * over)
     if not unavailable and _may_block_successor(app, pod):

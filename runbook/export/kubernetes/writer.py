@@ -118,6 +118,7 @@ def _build_annotations(app: PlannedApp) -> dict[str, str]:
 
 
 def _convert_to_annotation_name(label: str) -> str:
+    """Return a label's name if it is a valid prefixed annotation; else a sanitized one, which may be empty."""
     prefix, _, name = label.partition("/")
     if _PREFIX.fullmatch(prefix) and name and LABEL.fullmatch(name) and not f".{prefix}".endswith(_RESERVED):
         return label

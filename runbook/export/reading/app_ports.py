@@ -46,26 +46,31 @@ def read(reader: DefinitionReader, on_host: Sourced[bool], container: Executable
     """Return an app's ports with the numbers on which its program listens. Add a remark where that is a guess."""
     app = reader.root
     ports = _read_declared_ports(reader, on_host.value)
-    named = variables_in(app["cmd"], app["args"], app["env"], app["healthChecks"])
-    named -= {name for name, _ in app["env"].pairs()}  # the app's own values replace Marathon's
-    followed = {index for index, port in enumerate(ports) if named & {"PORTS", *_list_port_variables(index, port)}}
+    used_variables = variables_in(app["cmd"], app["args"], app["env"], app["healthChecks"])
+    used_variables -= {name for name, _ in app["env"].pairs()}  # the app's own values replace Marathon's
+    used_port_indexes = {
+        index for index, port in enumerate(ports) if used_variables & {"PORTS", *_list_port_variables(index, port)}
+    }
     checked = set()
     for check in reading.with_defaults(app["healthChecks"]):
         if check["port"].integer(0, _PORT):
             checked.add(check["port"].integer(0, _PORT))
         elif check["protocol"].text().upper() != "COMMAND":
-            followed.add(check["portIndex"].integer())  # Marathon asked the port that it had assigned
-    ports = reader.finder.settle(ports, followed, checked, on_host, container.facts)
+            used_port_indexes.add(check["portIndex"].integer())  # Marathon asked the port that it had assigned
+    ports = reader.finder.settle(ports, used_port_indexes, checked, on_host, container.facts)
     is_opaque = container.image.value and not app["cmd"].text()
     fixed = {port.number for port in ports if not port.is_assigned}
-    stated = {int(number) for number in _OWN_PORT.findall(app["cmd"].text())}
-    if on_host.value and (is_opaque or not ports or (checked | stated) - fixed):
+    ports_in_command = {int(number) for number in _OWN_PORT.findall(app["cmd"].text())}
+    if on_host.value and (is_opaque or not ports or (checked | ports_in_command) - fixed):
         reader.finder.report_undeclared(on_host.at)
     return ports
 
 
 def has_own_address(definition: Cursor) -> bool:
-    """Whether an app or pod that is not on the network of its host is on one that spans hosts."""
+    """Return whether an app or pod has an IP address that other hosts reach: no mode is bridge or none.
+
+    Call it only for one that is not on its host's network.
+    """
     modes = [item["mode"].text("container") for item in definition["networks"].each()]
     if "containers" not in definition.value:
         modes = [definition["container"]["docker"]["network"].text(), *modes]

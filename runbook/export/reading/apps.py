@@ -87,7 +87,7 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
 
 
 def _read_container(reader: DefinitionReader) -> Executable:
-    """Return an app's container with its image, resources and user. The caller adds the rest."""
+    """Return an app's container with its image, resources and user, and mark these fields as read."""
     app = reader.root
     container, docker = app["container"], app["container"]["docker"]
     image = docker["image"].text()
@@ -213,7 +213,7 @@ def _read_downloads(reader: DefinitionReader) -> list[FetchedFile]:
 
 
 def _read_docker_options(reader: DefinitionReader, container: Executable) -> None:
-    """Add each option of `docker run` to the container: as a variable, a mount, the entrypoint, or else an option."""
+    """Add each `docker run` option as a variable, mount, entrypoint or option; refuse a non-variable with a secret."""
     for at in reader.root["container"]["docker"]["parameters"].each():
         key, value = at["key"].text(), at["value"].word()
         name, equals, text = value.partition("=")

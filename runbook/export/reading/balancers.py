@@ -98,10 +98,7 @@ def port_number(text: str) -> int:
 
 
 def read(workload: Deployable) -> Balancing:
-    """Return the ports and routes that a workload's labels ask of load balancers.
-
-    Labels without effect are left out.
-    """
+    """Return the ports and routes that a workload's labels ask of marathon-lb and Traefik, and the unusable labels."""
     labels = {**workload.labels, **{name: Sourced("(secret)", at) for name, at in workload.secret_labels.items()}}
     result = Balancing()
     ports = [port for port in workload.ports if port.is_declared]
@@ -131,10 +128,10 @@ def _add_haproxy_frontend(port: AppPort, labels: _Labels, app_group: Sourced[str
     if enabled and enabled.value.lower() not in _TRUE:
         result.disabled.append(port)
         return
-    offer = group or hosts or number or next(iter(labels.values()), None)
-    if offer is None:
+    offering_label = group or hosts or number or next(iter(labels.values()), None)
+    if offering_label is None:
         return
-    front = Frontend(port, offer.at, (port_number(number.value) if number else 0) or port.service)
+    front = Frontend(port, offering_label.at, (port_number(number.value) if number else 0) or port.service)
     if number and not port_number(number.value):
         result.unusable.append(number.at)
     if hosts and hosts.value:  # without a host, the path has no effect
@@ -159,7 +156,7 @@ def _add_traefik_frontend(ports: list[AppPort], labels: _Labels, result: Balanci
     """Add the frontend that Traefik's labels describe to `result`, or list them as unusable. Consumes `labels`."""
     if not labels:
         return
-    offer = labels.get("frontend.rule") or labels.get("enable") or next(iter(labels.values()))
+    offering_label = labels.get("frontend.rule") or labels.get("enable") or next(iter(labels.values()))
     enabled, rule = labels.pop("enable", None), labels.pop("frontend.rule", None)
     if enabled and enabled.value.lower() not in ("true", "t", "1"):
         return
@@ -175,10 +172,12 @@ def _add_traefik_frontend(ports: list[AppPort], labels: _Labels, result: Balanci
         entry_points = labels.get("frontend.entryPoints")
         has_tls = entry_points is None or entry_points.value != "http"
         _add_frontend(
-            Frontend(chosen[0], offer.at, routes=routes, has_tls=has_tls, has_service_port=False), labels, result
+            Frontend(chosen[0], offering_label.at, routes=routes, has_tls=has_tls, has_service_port=False),
+            labels,
+            result,
         )
     else:
-        result.unusable.append(offer.at)
+        result.unusable.append(offering_label.at)
 
 
 def _parse_traefik_rule(rule: str) -> list[tuple[str, str]]:
@@ -188,6 +187,7 @@ def _parse_traefik_rule(rule: str) -> list[tuple[str, str]]:
 
 
 def _parse_routes(hosts: str, paths: list[str]) -> list[tuple[str, str]]:
+    """Return each pair of a comma-separated host and a path (default `/`); [] if any host or path is invalid."""
     routes = [(host.strip().lower(), path.strip()) for host in hosts.split(",") for path in paths or ["/"]]
     return routes if all(_HOST.fullmatch(host) and _PATH.fullmatch(path) for host, path in routes) else []
 

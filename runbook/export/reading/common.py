@@ -77,6 +77,7 @@ class DefinitionReader:
     """The fields that were searched for secrets, if the decisions name any."""
 
     def __post_init__(self) -> None:
+        """Set up the text replacements and the known secrets, and record the field `secrets` in the ledger."""
         self.rewriter = TextRewriter(self.decided.replace)
         self._known = KnownSecrets(self.root.ledger.data, self.decided, self.all_secrets)
         self._sources = {name: item["source"].text() for name, item in self.root["secrets"].pairs()}
@@ -85,7 +86,7 @@ class DefinitionReader:
     # texts
 
     def pieces(self, at: Cursor, earlier: Sequence[str] | None = None) -> Pieces:
-        """Return a command or an argument, split into plain text and secret references. Add those to `secrets`."""
+        """Split a command into text, with `replace` applied, and secret references, which are added to `secrets`."""
         text, done = at.text(), 0
         pieces: list[str | SecretKey] = []
         spans = self._find_secret_spans(at, text, earlier=earlier)
@@ -129,10 +130,7 @@ class DefinitionReader:
     def _find_secret_spans(
         self, at: Cursor, text: str, name: str = "", earlier: Sequence[str] | None = None
     ) -> list[literals.Span]:
-        """Return the positions of the secrets in a text.
-
-        Add its field to `examined` if `plain` or `secret` is decided.
-        """
+        """Return where a text has secrets. The decisions `plain` and `secret` win, and add the field to `examined`."""
         if self.decided.plain or self.decided.secret:
             self.examined.add(at.name)
             if at.name in (*self.decided.plain, *self.decided.secret):
@@ -181,17 +179,14 @@ class DefinitionReader:
         return variables
 
     def variable(self, name: str, text: str, at: Cursor) -> EnvVariable:
-        """Return a variable. If its value contains a secret, all of the value is added to `secrets`."""
+        """Return a variable with `replace` applied. If it contains a secret, all of its value goes to `secrets`."""
         if self._find_secret_spans(at, text, name):
             self.rewriter.secret(at, text)
             return EnvVariable(self._add_literal_secret(at, name, text), at)
         return EnvVariable(self.rewriter.public(at, text), at)
 
     def labels(self, at: Cursor) -> dict[str, Sourced[str]]:
-        """Return the labels, and refuse those with secrets.
-
-        Add remarks on labels of frameworks and service discovery.
-        """
+        """Return the labels with `replace` applied; refuse secrets. Add remarks on frameworks and discovery."""
         labels = {name: Sourced(item.word(), item) for name, item in at.pairs()}
         if (framework := labels.get("DCOS_PACKAGE_FRAMEWORK_NAME")) is not None:
             framework.at.approximated("the app is a Mesos framework", "replace it: it needs Mesos", OLD_CLUSTER)
@@ -205,16 +200,16 @@ class DefinitionReader:
         }
 
     def port(self, at: Cursor, number: int, on_host: int, service: int) -> AppPort:
-        """Return a port with these numbers, and with the protocols, name and virtual addresses of its entry."""
+        """Return a port with these numbers and its entry's protocols, name and VIPs. Other labels are refused."""
         protocol = at["protocol"]
         if isinstance(protocol.value, list):  # a pod may name any protocol, such as http
-            named = {"udp" if word.text().lower() == "udp" else "tcp" for word in protocol.each()}
+            protocol_names = {"udp" if word.text().lower() == "udp" else "tcp" for word in protocol.each()}
         else:
-            named = set(protocol.choice("tcp", *_OTHER_PROTOCOLS).split(","))
+            protocol_names = set(protocol.choice("tcp", *_OTHER_PROTOCOLS).split(","))
         at["networkNames"].whole().mapped("the one network of the target")
         labels = [(name, label) for name, label in at["labels"].pairs() if self.is_public(label, label.word(), name)]
         virtual = tuple(address for name, label in labels for address in _read_virtual_address(name, label))
-        protocols = tuple(sorted(named or {"tcp"}))
+        protocols = tuple(sorted(protocol_names or {"tcp"}))
         return AppPort(number, protocols, at["name"].text(), on_host, service, virtual, at, is_assigned=not number)
 
     def login(self, at: Cursor) -> None:

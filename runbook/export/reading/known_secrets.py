@@ -39,6 +39,7 @@ class KnownSecrets:
     """
 
     def __init__(self, data: Any, decided: AppDecisions, others: Mapping[str, str]) -> None:
+        """Collect the definition's own secret values, except short ones and ordinary words that it also uses."""
         named = _collect_secret_values(data, decided)
         self._others = others
         self._own = {
@@ -60,14 +61,14 @@ class KnownSecrets:
 
 def _collect_secret_values(data: Any, decided: AppDecisions) -> dict[str, str]:
     """Return the values of variables and labels that are secrets, and the passwords in their URLs, with the fields."""
-    named = {}
+    field_by_value = {}
     for field, name, value in _list_variables_and_labels(data):
         if field in decided.secret or (field not in decided.plain and is_secret_pair(name, value)):
-            named[value] = field
+            field_by_value[value] = field
         elif field not in decided.plain:
             for password in URL_PASSWORD.findall(value):
-                named.setdefault(password, f"the password in {field}")
-    return named
+                field_by_value.setdefault(password, f"the password in {field}")
+    return field_by_value
 
 
 def _has_other_use(word: str, data: Any) -> bool:

@@ -85,17 +85,17 @@ class PortFinder:
 
     def _correct_by_running_tasks(self, ports: list[AppPort], followed: Collection[int], at: Cursor) -> list[AppPort]:
         """Return the ports as the running tasks use them, with undeclared ones. Add a remark on loopback ports."""
-        further: dict[int, set[str]] = {}
+        unassigned_listeners: dict[int, set[str]] = {}
         for task in self.tasks:
             for number, protocol in task.reachable:
                 if number not in task.assigned:
-                    further.setdefault(number, set()).add(protocol)
-        has_further, result = bool(further), []
+                    unassigned_listeners.setdefault(number, set()).add(protocol)
+        has_further, result = bool(unassigned_listeners), []
         for index, port in enumerate(ports):
             if not port.is_assigned or index in followed or any(task.listens_on(index) for task in self.tasks):
                 result.append(port)
-            elif port.service in further:
-                protocols = tuple(sorted(further.pop(port.service)))
+            elif port.service in unassigned_listeners:
+                protocols = tuple(sorted(unassigned_listeners.pop(port.service)))
                 result.append(replace(_fix_port_number(port, port.service), protocols=protocols))
             else:
                 result.append(replace(port, is_idle=has_further))
@@ -103,7 +103,13 @@ class PortFinder:
         if local and self.host_network is None:
             reason = f"other programs on its slave could reach it at localhost:{', '.join(map(str, local))}"
             at.approximated(reason, "decide `host_network`", UNKNOWN_PORT)
-        return [*result, *(_build_undeclared_port(number, sorted(further[number]), at) for number in sorted(further))]
+        return [
+            *result,
+            *(
+                _build_undeclared_port(number, sorted(unassigned_listeners[number]), at)
+                for number in sorted(unassigned_listeners)
+            ),
+        ]
 
     def _assign_port_numbers(self, ports: list[AppPort]) -> list[AppPort]:
         """Return the ports, each with a number, and add all numbers to `taken`.
@@ -133,10 +139,7 @@ def _build_undeclared_port(number: int, protocols: Sequence[str], at: Cursor, *,
 
 
 def _apply_decided_numbers(ports: list[AppPort], numbers: Sequence[int], network: Sourced[bool]) -> list[AppPort]:
-    """Return the ports with the decided numbers, in order.
-
-    Surplus ports are idle, and surplus numbers become new ports.
-    """
+    """Return the ports with the decided numbers in order. Surplus ports are idle; surplus numbers become ports."""
     return [
         *(replace(port, number=number, is_assigned=False) for port, number in zip(ports, numbers, strict=False)),
         *(replace(port, is_idle=True) for port in ports[len(numbers) :]),

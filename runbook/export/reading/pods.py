@@ -119,18 +119,18 @@ def _read_container(reader: DefinitionReader, at: Cursor, on_host_network: bool)
 
 def _settle_ports(reader: DefinitionReader, containers: list[Executable], network: Sourced[bool]) -> None:
     """Set the port numbers of all containers, and then their health checks, which need those numbers."""
-    places, named = reader.root["containers"].each(), variables_in(reader.root)
-    checked = {at["healthCheck"][kind]["endpoint"].text() for at in places for kind in ("http", "tcp")} - {""}
+    container_fields, used_variables = reader.root["containers"].each(), variables_in(reader.root)
+    checked = {at["healthCheck"][kind]["endpoint"].text() for at in container_fields for kind in ("http", "tcp")} - {""}
     ports = [port for container in containers for port in container.ports]
-    followed = {
+    used_port_indexes = {
         index
         for index, port in enumerate(ports)
-        if port.name in checked or named.intersection(_list_endpoint_variables(port))
+        if port.name in checked or used_variables.intersection(_list_endpoint_variables(port))
     }
-    ports = reader.finder.settle(ports, followed, (), network, None)
+    ports = reader.finder.settle(ports, used_port_indexes, (), network, None)
     if network.value and not all(container.ports and container.entrypoint for container in containers):
         reader.finder.report_undeclared(network.at)
-    for at, container in zip(places, containers, strict=True):
+    for at, container in zip(container_fields, containers, strict=True):
         count = len(ports) if container is containers[-1] else len(container.ports)
         container.ports, ports = ports[:count], ports[count:]
         container.health = _read_health_check(reader, at["healthCheck"], container) if at["healthCheck"] else []
@@ -170,6 +170,7 @@ def _read_volume(reader: DefinitionReader, at: Cursor) -> MountedVolume:
 
 
 def _read_mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVolume]:
+    """Return the pod's volume that a `volumeMounts` entry names, at its path. If invalid, block the pod: []."""
     volume, path, read_only = volumes.get(at["name"].text()), at["mountPath"].text(), at["readOnly"].flag()
     if volume is None or not path:
         at.invalid("expected the name of a volume of the pod, and a mountPath")

@@ -65,10 +65,7 @@ class SourceContent:
         return sorted((item for item in self.items if item.kind in ("app", "pod")), key=lambda item: item.id)
 
     def add(self, data: Any, file: ParameterFile, place: Location = (), group: str | None = None) -> None:
-        """Add the items in `data` to `items`.
-
-        It is an app, a pod, a group, a list of them, or an answer of Marathon.
-        """
+        """Add to `items` all in `data`: an app, a pod, a group, a list of them, or an answer of Marathon."""
         if isinstance(data, list):
             for position, item in enumerate(data):
                 self.add(item, file, (*place, position), group)
@@ -156,6 +153,7 @@ def read(paths: Sequence[Path], *, identities: Sequence[Path] = (), without: Pat
 
 
 def _is_site(path: Path) -> bool:
+    """Return whether a path is a parameter file: a YAML file with a top-level key `hosts`. Reads the file."""
     if path.suffix.lower() not in (".yml", ".yaml") or not path.is_file():
         return False
     return re.search(r"""(?m)^(?:\{.*)?["']?hosts["']?\s*:""", read_text(path)) is not None
@@ -181,10 +179,7 @@ def checked(content: SourceContent, source: Path) -> SourceContent:
 
 
 def _read_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
-    """Return the definitions in files and directories, except those of the export in `without`.
-
-    Raises ParameterError.
-    """
+    """Return the definitions in files and directories, except those of the export `without`. Raises ParameterError."""
     content, given = SourceContent(), ParameterFile(COMMAND_LINE)
     problems: list[Problem] = []
     for path in paths:
@@ -230,7 +225,10 @@ def _read_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
 
 
 def of_site(site: Site) -> SourceContent:
-    """Return what the Marathon of a site runs. Changes nothing. Raises ParameterError and ServiceError."""
+    """Return a site's apps from Marathon, with details from its masters, slaves (SSH) and registry. Changes nothing.
+
+    Details that cannot be read become `notes`. Raises ParameterError and ServiceError.
+    """
     from runbook.services.marathon.client import Marathon
 
     if not site.having("marathon"):
@@ -273,6 +271,7 @@ def _add_cluster(
 
 
 def _add_slave_attributes(site: Site, content: SourceContent) -> None:
+    """Ask the Mesos masters for each slave's attributes and hostname, and add them to `content.slaves`."""
     from runbook.services.mesos.client import masters_of
 
     with masters_of(site) as masters:
@@ -282,7 +281,7 @@ def _add_slave_attributes(site: Site, content: SourceContent) -> None:
 
 
 def _add_image_digests(site: Site, content: SourceContent) -> None:
-    """Add the digests of the apps' images in the site's registry to `content`, and a note for each missing one."""
+    """Ask the site's registry for the digests of the apps' images; add each to `content`, or a note if missing."""
     from runbook.services.registry.client import Registry
 
     prefix = f"{site.registry_address}/"
@@ -302,7 +301,7 @@ def _add_image_digests(site: Site, content: SourceContent) -> None:
 
 
 def _add_image_settings(site: Site, content: SourceContent) -> None:
-    """Add the settings of the registry's images to `content`. They override the slaves': the target pulls these."""
+    """Add WORKDIR, USER, EXPOSE and VOLUME from the site's registry to `content.images`, replacing the slaves'."""
     from runbook.services.registry.client import Registry
 
     prefix = f"{site.registry_address}/"

@@ -70,7 +70,7 @@ def _find_task_containers(host: HostFacts) -> dict[str, ContainerDetails]:
 
 
 def _inspect_images(host: HostFacts, containers: Mapping[str, ContainerDetails]) -> dict[str, ImageFacts]:
-    """Return the images of containers, by the id of the task. One that cannot be inspected is left out."""
+    """Ask the host's Docker for each container's image settings. Return them by task id, omitting failures."""
     images = {task: InspectedImage(container.image_id) for task, container in containers.items()}
     host.load(images.values())
     answers = {task: host[image] for task, image in images.items()}
@@ -80,10 +80,10 @@ def _inspect_images(host: HostFacts, containers: Mapping[str, ContainerDetails])
 def ask(hosts: Hosts) -> SlaveSurvey:
     """Return the sockets and images of the tasks on all `hosts`. A host that fails is listed in `failures`."""
     survey = SlaveSurvey()
-    for name, shown in hosts.examine(survey_of).items():
-        if isinstance(shown, Unknown):
-            survey.failures.append(f"the ports of the tasks on {name} are unknown: {shown.cause}")
+    for name, host_survey in hosts.examine(survey_of).items():
+        if isinstance(host_survey, Unknown):
+            survey.failures.append(f"the ports of the tasks on {name} are unknown: {host_survey.cause}")
         else:
-            survey.sockets |= shown.sockets
-            survey.images |= shown.images
+            survey.sockets |= host_survey.sockets
+            survey.images |= host_survey.images
     return survey

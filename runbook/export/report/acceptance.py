@@ -20,24 +20,27 @@ def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:
     Another decision or a later release can remove a remark, so an entry that names a field or a cause stays valid.
     Raises ParameterError for one that names neither.
     """
-    problems, idle, refused = [], [], []
+    problems, unused_entries, blocking_entries = [], [], []
     for place, names, items, sources in _list_accept_scopes(plan, report):
         remarks = [remark for item in items for remark in item.remarks]
         for name in names:
-            named = [remark for remark in remarks if name in (remark.field, remark.cause)]
-            if any(remark.open for remark in named):
-                refused.append(f"{name} ({place})")
-            if named:
+            matching_remarks = [remark for remark in remarks if name in (remark.field, remark.cause)]
+            if any(remark.open for remark in matching_remarks):
+                blocking_entries.append(f"{name} ({place})")
+            if matching_remarks:
                 continue
             if name in CAUSES or any(name in _list_field_names(source) for source in sources):
-                idle.append(f"{name} ({place})")
+                unused_entries.append(f"{name} ({place})")
             else:
                 known = sorted({*CAUSES, *(remark.field for remark in remarks)})
                 hint = did_you_mean(name, known) or "correct or remove it"
                 problems.append(Problem(path, 0, f"{place}.accept", f"the report has no remark on {name}", hint))
     if problems:
         raise ParameterError(problems)
-    messages = {"matches no remark, and can be removed": idle, "cannot close a remark that blocks an app": refused}
+    messages = {
+        "matches no remark, and can be removed": unused_entries,
+        "cannot close a remark that blocks an app": blocking_entries,
+    }
     return [f"`accept` {message}: {first(entries, 3)}" for message, entries in messages.items() if entries]
 
 

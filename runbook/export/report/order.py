@@ -44,8 +44,10 @@ def of(plan: ExportPlan) -> list[MoveStep]:
     needs: dict[PlannedApp, list[PlannedApp]] = {}
     clients: dict[PlannedApp, list[PlannedApp]] = {app: [] for app in apps}
     for app in apps:
-        named = [server for mention in book.mentions_of(app, before_replacing=True) for server in mention.ways]
-        needs[app] = sorted({*app.dependencies, *named} - {app}, key=lambda server: server.item.id)
+        mentioned_servers = [
+            server for mention in book.mentions_of(app, before_replacing=True) for server in mention.ways
+        ]
+        needs[app] = sorted({*app.dependencies, *mentioned_servers} - {app}, key=lambda server: server.item.id)
         for server in needs[app]:
             clients[server].append(app)
     return [
@@ -76,6 +78,7 @@ def _sort_clients_first(clients: dict[PlannedApp, list[PlannedApp]]) -> list[Pla
 
 
 def _list_stable_addresses(app: PlannedApp) -> list[str]:
+    """Return each HOST:PORT at which an app that stays on Marathon is always found; [] for any other app."""
     stable = app.reach.stable
     if stable is None:
         return []

@@ -36,6 +36,7 @@ def lines(report: ExportReport) -> Iterator[str]:
 
 
 def _format_cause_table(causes: Sequence[CauseReport]) -> Iterator[str]:
+    """Yield a table of the first `_CAUSES` causes with their risk and number of apps; name a few of the rest."""
     rows = [[f"! {cause.harm}", f"{len(cause.open):5,}", cause.name, cause.title] for cause in causes[:_CAUSES]]
     yield from aligned([["  risk", " apps", "cause", ""], *rows])
     if len(causes) > _CAUSES:

@@ -260,6 +260,7 @@ def _list_prerequisites(plan: ExportPlan) -> Iterator[str]:
 
 
 def _list_secrets(app: PlannedApp, secret_name: Callable[[PlannedApp, str], str]) -> list[SecretReport]:
+    """Return a report row for each secret of an app: where to create it, and where its value comes from."""
     return [
         SecretReport(
             secret_name(app, secret.key), secret.content, secret.description, secret_script.value_file(app, secret)
@@ -274,7 +275,7 @@ def _select_moving(items: Sequence[ItemReport]) -> list[ItemReport]:
 
 
 def _summarize_causes(items: Sequence[ItemReport]) -> list[CauseReport]:
-    """Return each cause with its apps by state, the worst first."""
+    """Return each cause with its apps by the state of their remarks, worst first. Apps that stay are left out."""
     ids: dict[str, dict[RemarkState, set[str]]] = {}
     for item in _select_moving(items):
         for remark in item.remarks:

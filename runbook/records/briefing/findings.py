@@ -46,6 +46,7 @@ def point_to_verbose(record: ShownRecord) -> Line:
 
 
 def _format_cause(record: ShownRecord, group: Sequence[Finding]) -> list[Line]:
+    """Return the heading for findings of one cause, and details of as many as `SHOWN` or `--verbose` allows."""
     entry = [heading(record, group)]
     most = len(group) if record.verbose else SHOWN[group[0].severity]
     if most:

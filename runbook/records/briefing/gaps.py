@@ -17,7 +17,7 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield replaced failures, unmet checks and omissions. Only a `verify`, which is a proof, names routine ones."""
+    """Yield failures of replaced runs, unmet checks, and what was left out. Only `verify` names routine gaps."""
     history = record.history
     yield from _list_replaced_failures(record)
     yield from _format_unmet_checks(record)
@@ -48,6 +48,7 @@ def _format_verbose_pointer(record: ShownRecord) -> str:
 
 
 def _format_coverage(coverage: Coverage) -> Iterator[Line]:
+    """Yield the lines on what a run left out and on its scope, each linked to its part of the report."""
     left_out = coverage.left_out()
     for text in coverage.lines():
         yield Line(text, link="left-out" if text in left_out else "about")
@@ -98,6 +99,8 @@ def _needs_no_reason(event: Entry) -> bool:
 
 
 def _drop_routine_events(chapter: ChapterHistory) -> ChapterHistory:
+    """Return a copy of a chapter with its sections' last runs, without the omissions that need no reason."""
+
     def reduced(section: SectionHistory) -> SectionHistory:
         steps = [step for step in section.steps if not _needs_no_reason(step)]
         return replace(section, steps=steps, checks=[check for check in section.checks if not _needs_no_reason(check)])

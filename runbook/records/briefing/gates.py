@@ -14,7 +14,7 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield the gates that a plan foresees."""
+    """Yield the heading and cost of each approval that applying the plan needs, and a line if more may follow."""
     approvals = expected_approvals(record.history.sections)
     for approval in approvals:
         style = "bold red" if approval.is_outage else "bold yellow"

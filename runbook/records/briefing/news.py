@@ -93,6 +93,7 @@ def _format_groups(record: ShownRecord, groups: Sequence[Sequence[ComparedFindin
 
 
 def _format_news_label(group: Sequence[ComparedFinding]) -> str:
+    """Return `new`, `worse`, `back`, `accepted`, or `for AGE` for known findings; "" for notes and what is ok."""
     finding = group[0]
     if finding.news is None or not finding.severity.is_alarming:
         return ""
@@ -115,6 +116,7 @@ def _format_details(group: Sequence[ComparedFinding], most: int) -> list[Line]:
 
 
 def _name_briefly(record: ShownRecord, group: Sequence[Finding]) -> str:
+    """Return the id of these findings, followed by their subjects in parentheses if they have any."""
     if subjects := findings.name_subjects(record, group):
         return f"{group[0].id} ({subjects})"
     return group[0].id
@@ -146,6 +148,7 @@ def _offer_entries(record: ShownRecord, compared: Sequence[ComparedFinding], mar
 
 
 def _quote_for_yaml(text: str) -> str:
+    """Return a string as a YAML scalar: unchanged if it is a plain word, otherwise in double quotes."""
     if _PLAIN_WORD.fullmatch(text):
         return text
     return json.dumps(text, ensure_ascii=False)

@@ -13,7 +13,7 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield the command, if there is one. A chapter that was opened by hand has none."""
+    """Yield the next command after a plan with work or a verify with drift; none for a failed, open or manual run."""
     history = record.history
     if not history.options or not history.closed or history.outcome.is_failure:
         return

@@ -57,6 +57,7 @@ def _arrange_or_fall_back(parts: Callable[[ShownRecord], list[Line]], record: Sh
 
 
 def _format_main_result(record: ShownRecord) -> Iterator[Line]:
+    """Yield an operation's result, or else the changes of the chapters; then the tests that write temporarily."""
     if record.history.operation:
         yield from operations.lines(record)
     else:

@@ -58,7 +58,7 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
 
 
 def _find_explanation(failure: Failure, findings: Sequence[Failure], addresses: Mapping[str, str]) -> Failure | None:
-    """Return the dead-host finding that covers all hosts a failure blames, or None. May update `failure.blamed`."""
+    """Return the dead-host finding that covers all hosts a failure blames, or None. Sets `blamed` in old records."""
     if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
         return None
     for finding in findings:

@@ -26,7 +26,7 @@ _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 
 
 def failures_of(record: ShownRecord) -> Iterator[Failure]:
-    """Yield the failures in the order of the chapters."""
+    """Yield the failures of the chapters' last runs in their order, then why the rollout was stopped, if it was."""
     history = record.history
     for chapter in history.last_runs:
         if chapter.outcome.is_failure:
@@ -53,6 +53,7 @@ def _drop_generic_hint(hint: str | None) -> str:
 
 
 def _name_place(chapter: ChapterHistory, section: SectionHistory | None = None) -> str:
+    """Return `section N` for a numbered section of a chapter, else the section's title, else the chapter's name."""
     if section is not None and section.number and is_chapter_number(chapter.number):
         return f"section {section.number}"
     if section is not None and section.title:
@@ -63,18 +64,18 @@ def _name_place(chapter: ChapterHistory, section: SectionHistory | None = None) 
 def _read_chapter_ending(record: ShownRecord, chapter: ChapterHistory) -> Iterator[Failure]:
     """Yield a failure with the reason why a chapter was cut short, unless a section's error states it."""
     stopped = record.history.stopped
-    cut = [section for section in chapter.counted if section.outcome is Outcome.DIED]
+    cut_short_sections = [section for section in chapter.counted if section.outcome is Outcome.DIED]
     reason = _CELL.sub("", chapter.reason or "")
     if any(reason == section.error for section in chapter.counted):
         reason = ""
     if stopped and reason == NO_END:
         reason = stopped
-    if cut:
-        reason = reason.removeprefix(f"section {cut[-1].number}: ") or "stopped before its end"
+    if cut_short_sections:
+        reason = reason.removeprefix(f"section {cut_short_sections[-1].number}: ") or "stopped before its end"
     if reason:
         failure = _parse_error_text(reason)
-        failure.places = [_name_place(chapter, section) for section in cut] or [_name_place(chapter)]
-        failure.link = record.links.of(cut[0] if cut else chapter)
+        failure.places = [_name_place(chapter, section) for section in cut_short_sections] or [_name_place(chapter)]
+        failure.link = record.links.of(cut_short_sections[0] if cut_short_sections else chapter)
         yield failure
 
 
@@ -100,15 +101,15 @@ def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section
 
 def _read_event_failures(section: SectionHistory, hosts: Collection[str]) -> Iterator[Failure]:
     """Yield a failure for each failed step and check, unless the section's error already quotes it."""
-    quoting = [item["text"] for item in section.failure.get("state", ())]
+    error_texts = [item["text"] for item in section.failure.get("state", ())]
     if section.error and not section.failure:
-        quoting = [section.error]
+        error_texts = [section.error]
     for event in (*section.steps, *section.checks):
         if outcomes.of_event(event, section.mode) is not Outcome.FAILED:
             continue
         text = event.get("summary") or event.get("evidence") or "failed"
         may_be_quoted = not section.failure or "rollback" in event.get("step", event.get("name", ""))
-        if may_be_quoted and any(text in longer for longer in quoting):
+        if may_be_quoted and any(text in longer for longer in error_texts):
             continue
         if event["event"] == "step":
             yield _build_step_failure(event, text, section)
@@ -239,20 +240,21 @@ def _blames_parameter(failures: Sequence[Failure]) -> bool:
 
 
 def _is_related(finding: Finding, failures: Sequence[Failure], hosts: set[str]) -> bool:
-    """Return whether a finding may explain these failures, and adds to what they state."""
+    """Return whether a problem may explain the failures: it is not about other hosts, and repeats no shown log."""
     if finding.severity != Severity.PROBLEM:
         return False
-    named = hosts & {finding.subject, *finding.involves}
+    finding_hosts = hosts & {finding.subject, *finding.involves}
     if _blames_parameter(failures):
         shown = filter(None, (evidence(*failure.logs) for failure in failures))
         if any(line in finding.evidence for line in shown):
             return False
     failed = hosts & {host for failure in failures for host in failure.hosts}
     is_local = all(failure.steps or failure.logs for failure in failures)  # another check may fail because of any host
-    return not (is_local and failed and named) or bool(failed & named)
+    return not (is_local and failed and finding_hosts) or bool(failed & finding_hosts)
 
 
 def _build_finding_failure(finding: Finding, shown: str) -> Failure:
+    """Return a finding as a Failure whose message is its cause and the evidence `shown`."""
     message = f"{finding.cause}\n{shown}".strip()
     if finding.severity != Severity.PROBLEM:
         message = f"{finding.severity}: {message}"

@@ -76,6 +76,7 @@ def _format_heading(record: ShownRecord, failure: Failure, cause: str) -> str:
 
 
 def _format_places(record: ShownRecord, places: Sequence[str]) -> str:
+    """Return the places of a failure as one abridged text; several sections become `sections 1.2, 1.3`."""
     if len(set(places)) > 1 and all(place.startswith("section ") for place in places):
         return f"sections {_abbreviate_names(record, (place.removeprefix('section ') for place in places))}"
     return _abbreviate_names(record, places)
