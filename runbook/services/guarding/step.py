@@ -102,8 +102,10 @@ class JudgedStep(Restartable):
         judged = plan_alone(self.judge, host, pending | {_REQUEST})
         if judged is None or not _are_guards_sufficient(judged, change):
             raise StepFailed(
-                f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
-                "plan the daemon's chapter; if this is not a daemon of the cluster, pass has_guards=True",
+                f"cannot tell whether it is safe to {change.summary}: the daemon's own step, '{self.judge.label}', "
+                "plans no such change, so its guards do not cover this one",
+                "plan the daemon's chapter to see its state; if this is not a daemon of the cluster, pass "
+                "has_guards=True to your step",
             )
         return judged
 
@@ -151,7 +153,10 @@ class JudgedStep(Restartable):
         """Return the rollback of `step` with the judge's gates, and keep the judge's rollback in `_judged`."""
         judge = as_daemon(self.judge)
         if judge is None:
-            raise StepFailed(f"the guards of '{self.label}' are unknown", "plan the daemon's chapter")
+            raise StepFailed(
+                f"cannot roll back '{self.label}': its guards are unknown",
+                "plan the daemon's chapter to see why it refuses this host",
+            )
         details = {name.removeprefix(_OF_JUDGE): text for name, text in former.details.items() if _OF_JUDGE in name}
         self._judged = replace(judge.plan_rollback(host, replace(former, details=details)), is_rollback=True)
         return _copy_gates(self._judged, self._daemon.plan_rollback(host, former))

@@ -197,7 +197,10 @@ def flag_value(flags: Mapping[str, str], name: str) -> str:
     for known in names:
         if known in flags:
             return flags[known]
-    raise UnexpectedAnswer(f"Mesos reports no flag {' or '.join(names)}", "check that its version is supported")
+    raise UnexpectedAnswer(
+        f"Mesos reports no flag {' or '.join(names)}",
+        "check that the installed version of Mesos is listed in docs/reference/versions.md",
+    )
 
 
 def runs_docker(containerizers: str | None) -> bool:

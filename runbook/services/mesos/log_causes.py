@@ -41,7 +41,8 @@ ANSWERS_LOST = KnownCause(
 FLAG_TWICE = KnownCause(
     "mesos.flag-twice",
     "a flag is set by a file and by a variable in /etc/default, or under its old and its new name",
-    hint="remove one of them; for the port of the master keep PORT in /etc/default/mesos-master",
+    hint="remove the flag from one of the two places; if it is the master's port, keep PORT in "
+    "/etc/default/mesos-master",
     on_host=FLAG_FILES,
     source="stout, flags.hpp; Mesosphere's mesos-init-wrapper",
     pattern=re.compile(r"Duplicate flag '|is already loaded via name '"),
@@ -57,7 +58,7 @@ UNKNOWN_FLAG = KnownCause(
 INVALID_FLAG = KnownCause(
     "mesos.invalid-flag",
     "a flag has a value that Mesos does not accept",
-    hint="correct the file or the variable of the flag that the line names",
+    hint="correct the file or the variable of the flag that the evidence names",
     on_host=FLAG_FILES,
     source="stout, flags.hpp; Mesos 1.11.0, src/master/master.cpp",
     pattern=re.compile(r"Failed to load (?:non-boolean |boolean )?flag '|Invalid value '.*' for --"),
@@ -104,7 +105,8 @@ OF_BOTH = (
     KnownCause(
         "mesos.directory-denied",
         "the daemon cannot create its work_dir or log_dir",
-        hint="check that the file system of the path is mounted and writable for the user of the unit",
+        hint="check that the directory in the evidence is on a mounted file system, and that the user who runs "
+        "{program} may write there",
         on_host=LOG,
         source="Mesos 1.11.0, src/master/main.cpp, src/slave/slave.cpp, src/logging/logging.cpp",
         pattern=re.compile(
@@ -168,7 +170,8 @@ OF_MASTERS = (
     KnownCause(
         "mesos.removal-limit",
         "more slaves stayed away after an election than recovery_slave_removal_limit allows",
-        hint="start the slaves, or repair the network to them; raise the limit only if they are gone for good",
+        hint="start the slaves, or repair the network to them; raise that flag of the masters only if the slaves are "
+        "gone for good",
         on_host=LOG,
         source="Mesos 1.11.0, src/master/master.cpp",
         pattern=re.compile(r"Post-recovery (?:slave|agent) removal limit exceeded"),
@@ -217,7 +220,7 @@ OF_SLAVES = (
     KnownCause(
         "mesos.authentication-refused",
         "the master does not accept the credential of the slave or framework",
-        hint="compare its principal and secret with the file that the master's flag credentials names",
+        hint="compare its principal and secret with those in the file that --credentials of the master names",
         on_host=LOG,
         source="Mesos 1.11.0, src/slave/slave.cpp, src/sched/sched.cpp",
         pattern=re.compile(r"Master (?:\S+ )?refused authentication"),
@@ -242,7 +245,8 @@ OF_SLAVES = (
     KnownCause(
         "mesos.slave-needs-docker",
         "the slave has the containerizer docker, but Docker is missing, stopped or hangs",
-        hint="start Docker; keep meta/slaves/latest and the containers, although the log suggests removal",
+        hint="start Docker. Do not remove meta/slaves/latest in the work_dir, or the containers, although the slave's "
+        "log suggests that",
         on_host="systemctl status docker",
         source="Mesos 1.11.0, src/docker/docker.cpp, src/slave/slave.cpp",
         pattern=re.compile(
@@ -253,7 +257,7 @@ OF_SLAVES = (
     KnownCause(
         "mesos.docker-too-old",
         "the installed Docker is older than this version of Mesos requires",
-        hint="raise docker.version to the version that the line names, and apply chapter 5",
+        hint="raise docker.version to the version that the evidence names, and apply chapter 5",
         on_host="docker --version",
         source="Mesos 1.11.0, src/docker/docker.cpp",
         pattern=re.compile(r"Insufficient version '.*' of Docker"),
@@ -261,7 +265,8 @@ OF_SLAVES = (
     KnownCause(
         "mesos.no-systemd",
         "systemd is not process 1 on the host of the slave",
-        hint="create an empty file ?no-systemd_enable_support beside the slave's flags, and add it to allowed_flags",
+        hint="create the empty file /etc/{program}/?no-systemd_enable_support, and add systemd_enable_support to "
+        "mesos.slave.allowed_flags",
         on_host=LOG,
         source=f"{_RECORDED}: slave-systemd-support-exit1.log",
         pattern=re.compile(r"Failed to locate systemd runtime directory"),
@@ -282,7 +287,8 @@ OF_THE_PAST = (
     KnownCause(
         "mesos.sandboxes-pruned",
         "the disk of the work_dir was so full that the slave kept no sandbox of an ended task",
-        hint="lower gc_delay (1weeks) and docker_remove_delay (6hrs), or enlarge that disk",
+        hint="in mesos.slave.flags, lower gc_delay (default: 1weeks) and docker_remove_delay (default: 6hrs); or "
+        "enlarge that disk",
         on_host="df -h",
         source=f"{_RECORDED}: the form of the line, KEY-LOG-LINES.log; Mesos, src/slave/slave.cpp",
         pattern=re.compile(r"Current disk usage (?:9\d|100)(?:\.\d+)?%"),

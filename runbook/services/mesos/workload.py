@@ -152,7 +152,12 @@ class MesosWorkload:
             )
             return CheckOutcome(False, f"the host still runs {first(running, 5)}", hint=hint)
         if self.problem:
-            return CheckOutcome(False, self.problem, hint="fix this error on the host, then repeat this command")
+            return CheckOutcome(
+                False,
+                self.problem,
+                hint="check that Docker answers on the host, and that the SSH user becomes root; then repeat this "
+                "command",
+            )
         return CheckOutcome(True, "the host has no executor, and no container of Mesos")
 
 

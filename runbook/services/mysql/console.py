@@ -208,7 +208,7 @@ class SqlConsole:
                 raise StepFailed(message, "check MySQL's log, then repeat this command")
             patience = RESTART if self._is_lost else 0
             if problem := poll(self._open_session, until=lambda text: not text, seconds=patience, interval=1):
-                raise NotReady(problem, "read the diagnosis of chapter 6")
+                raise NotReady(problem, "run `runbook status SITE`, which shows why MySQL does not answer")
         yield from self._send_request(statements)
 
     def _open_session(self) -> str:

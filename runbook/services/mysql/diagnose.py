@@ -54,8 +54,8 @@ def exposed_passwords(hosts: Hosts) -> Findings:
                 name,
                 "a MySQL password is readable by others",
                 place,
-                "set new passwords: ALTER USER in the server, then the secrets of the parameters, then section 6.1; "
-                f"afterwards {hint}",
+                "set new passwords with ALTER USER in the server, put them in the secrets that the parameters name, "
+                f"and apply section 6.1; afterwards {hint}",
             )
             for place, hint in places
         ),

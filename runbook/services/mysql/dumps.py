@@ -69,7 +69,9 @@ class ContainedServer:
         running = [container for container in host.of_app(site) if container.running]
         if len(running) != 1:
             message = f"{name}: {plural(len(running), 'container')} of {site.mysql.app} running, expected 1"
-            raise NotReady(message, "roll out chapter 6, or read its diagnosis")
+            raise NotReady(
+                message, "apply chapter 6 if MySQL is not deployed; otherwise `runbook status SITE` shows the cause"
+            )
         [container], port = running, site.mysql.container_port
         directory = find_data_directory(container.details)
         return cls(hosts.session(name), container.id, port, Account.root(site), directory=directory)

@@ -155,7 +155,10 @@ class DataHost:
         for container in self.containers:
             if container.task == task:
                 return container
-        raise NotFound(f"docker ps shows no container of the task {task}", "wait, or read the slave's log")
+        raise NotFound(
+            f"docker ps shows no container of the task {task}",
+            "wait if the task has just started; otherwise read the log of the slave on MySQL's host",
+        )
 
     def on_directory(self, directory: str) -> tuple[MySqlContainer, ...]:
         """Return the running containers with a writable volume that overlaps `directory` (see `shares`)."""

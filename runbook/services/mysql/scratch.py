@@ -71,7 +71,7 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
         free = server.free_bytes(DATA)
         if free < room:
             message = f"{host}: {NAME} may need {size(room)}, and Docker's disk has {size(free)} free"
-            raise NotReady(message, f"make room on that disk of {host}, which has {directory}")
+            raise NotReady(message, f"free space on the disk that holds {directory} on {host}")
         yield server
 
 

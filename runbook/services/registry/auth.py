@@ -131,7 +131,12 @@ class RegistryAuth(AuthBase):
         """
         if not refusal.url.startswith(f"{self.registry}/"):
             message = f"{refusal.url}, to which the registry redirects, asks for credentials"
-            raise CredentialsRefused(message, "configure the storage behind the registry", answer=refusal)
+            raise CredentialsRefused(
+                message,
+                "correct the credentials of the storage driver in the registry's configuration, or disable its "
+                "redirects",
+                answer=refusal,
+            )
         offered = {challenge.scheme: challenge for challenge in challenges(refusal.headers.get("www-authenticate", ""))}
         with self._lock:
             if "bearer" in offered:
@@ -209,7 +214,7 @@ class RegistryAuth(AuthBase):
         if urlsplit(url).scheme != "https" and not _is_loopback(urlsplit(url).hostname or ""):
             raise CredentialsRefused(
                 f"{url} asks for a password without TLS, which would expose it on the network",
-                "set up `security: tls` with registry.tls",
+                "in the parameters, set registry.security to tls, and name the certificate in registry.tls",
             )
         user, password = self._credentials
         return user, password.reveal()

@@ -224,7 +224,7 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
     """Check that the registry's disk has a tag and all its blobs, and that each blob matches its digest."""
     settings = RegistrySettings.ask(hosts)
     if settings.unknown:
-        hint = "check the host and the registry's container"
+        hint = "check that the registry's host answers over SSH, and that its container runs"
         return CheckOutcome(False, settings.problem, hint=hint).blaming(
             *(host.name for host in hosts.having("registry"))
         )

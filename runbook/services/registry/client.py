@@ -363,7 +363,8 @@ class Registry(HttpClient):
         manifest = self.manifest(repository, reference)
         if manifest.is_schema1:
             raise RegistryTooOld(
-                f"{repository}:{reference} has schema 1, which contains its own name and tag",
+                f"{repository}:{reference} cannot get another tag: its manifest has schema 1, which contains the name "
+                "and the tag",
                 "pull the image and push it again with Docker 1.10 or later",
             )
         if target != repository:
@@ -615,7 +616,8 @@ def _verify_manifest(answer: Answer, manifest: Manifest, expected: list[str]) ->
         if actual != digest:
             raise DigestMismatch(
                 f"{answer.url}: the manifest has the digest {actual}, expected {digest}",
-                "the storage of the registry or a proxy damages content: check its disk, then push the image again",
+                "the registry's storage or a proxy damages content: check the registry's disk, then push the image "
+                "again",
                 answer=answer,
             )
     return expected[0] if expected else manifest_digest(answer.body, manifest.media_type)
@@ -630,8 +632,8 @@ def _verify_blob(pieces: Iterator[bytes], digest: str, url: str) -> Iterator[byt
         yield piece
     if actual.hexdigest() != expected:
         raise DigestMismatch(
-            f"{url}: the content has the digest {algorithm}:{actual.hexdigest()}",
-            "the storage of the registry or a proxy damages content: check its disk, then push the image again",
+            f"{url}: the content has the digest {algorithm}:{actual.hexdigest()}, expected {digest}",
+            "the registry's storage or a proxy damages content: check the registry's disk, then push the image again",
         )
 
 

@@ -201,7 +201,8 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
         )
     if output.status:
         raise DryRunFailed(
-            f"{host}: could not list the garbage: {mask(output.failure())}", "check the host, then repeat this command"
+            f"{host}: could not list the garbage: {mask(output.failure())}",
+            "check that the registry's directory on that host can be read, then repeat this command",
         )
     printed = output.stdout.partition("\nprinted\n")[2]
     if reported.get("status") != "0":
@@ -436,7 +437,11 @@ def _check_files_kept(hosts: Hosts, digests: frozenset[str]) -> CheckOutcome:
     with Registry.of(hosts.site) as registry:
         files = StorageDirectory(hosts).read(registry)
     if files.unavailable:
-        return CheckOutcome(False, files.unavailable, hint="check the host and the registry's container")
+        return CheckOutcome(
+            False,
+            files.unavailable,
+            hint="check that the registry's host answers over SSH, and that its container runs",
+        )
     if lost := sorted(digests - files.blobs.keys()):
         text = f"{len(lost)} of {len(digests)} are lost: {first(lost, 5)}"
         return CheckOutcome(False, text, hint="restore the registry from a backup, or push its images again")

@@ -158,7 +158,11 @@ class RegistrySettings:
     def require_directory(self) -> str:
         """Return `directory`. Raises StepFailed if there is none."""
         if self.directory is None:
-            raise StepFailed(self.problem, "check the registry's container: docker inspect")
+            raise StepFailed(
+                self.problem,
+                "check with `docker inspect` that the registry's container exists, and mounts a directory of the host "
+                "for its images",
+            )
         return self.directory
 
 

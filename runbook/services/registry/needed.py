@@ -48,7 +48,8 @@ class NeededContent:
         if files.unavailable:
             raise StepFailed(
                 f"could not list the tags in the registry's files, and its catalog may omit some: {files.unavailable}",
-                "check the registry's container; the runbook collects garbage only in a directory of the host",
+                "check that the registry's host answers and its container runs; the runbook collects garbage only in "
+                "a directory of the host",
             )
         users: ImageUsers = {}
         if untagged:

@@ -241,8 +241,8 @@ class RegistryContainer(ServiceContainer):
         if not _is_copied(host, directory, target):
             raise StepFailed(
                 f"{name} keeps its images in {directory}, and registry.data_dir {target} has no complete copy of them",
-                f"set registry.data_dir to {directory}; or copy them: cp -a {quote(directory)}/. {quote(target)}; "
-                f"or, to serve none of these images any more: docker rm -f {name}",
+                f"set registry.data_dir to {directory}. Or copy the images with `cp -a {quote(directory)}/. "
+                f"{quote(target)}`. Or, to serve none of these images any more: docker rm -f {name}",
             )
         return replace(
             change,

@@ -180,7 +180,10 @@ class Htpasswd(EditedFile):
         """Return the change that sets the user's password, mode 0600 and owner root; None if all three are right."""
         present = self.present(host)
         if present is not None and present.size > CONTENT_CAP:
-            raise StepFailed(f"{self.path} is larger than {CONTENT_CAP} bytes", "check the file; nothing was changed")
+            raise StepFailed(
+                f"{self.path} is larger than {CONTENT_CAP} bytes",
+                "check that it contains only lines USER:HASH, and remove the others; nothing was changed",
+            )
         content = present.data if present else b""
         current = "no such user" if self._find_hash(content) is None else "another password"
         differences = {} if self._has_password(content) else {self.user: (current, "password of the parameters")}

@@ -32,7 +32,7 @@ EMPTY_BLOB = KnownCause(
 EMPTY_LINK = KnownCause(
     "registry.link-empty",
     "a link file of the registry contains no digest",
-    hint="write the digest from the file's path into the file",
+    hint="write into the file the digest that its path contains",
     on_host="printf {digest} > {path}",
     source=_SOURCE,
 )

@@ -20,4 +20,8 @@ def image_step(site: Site, key: str) -> Image:
     step = Image.of(site.image(key))
     if key != site.mysql.image or version_of_tag(step.tag):
         return step
-    return replace(step, irreplaceable="MySQL's next restart would run it on the data, whatever its version is")
+    return replace(
+        step,
+        irreplaceable="at its next restart, MySQL would open its data with the new image, which may have another "
+        "version",
+    )

@@ -227,7 +227,11 @@ class Flags:
         is_known = flag.is_known if flag else is_surely_unset
         if start and not is_known:
             message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
-            raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
+            raise StepFailed(
+                message,
+                "write the value in that file as plain text; or start the daemon by hand, so that its process shows "
+                "the value",
+            )
         return flag.value if flag else None
 
     def running_value(self, name: str) -> str | None:

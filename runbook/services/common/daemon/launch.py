@@ -118,7 +118,8 @@ class Launch:
         """Raise StepFailed if the daemon could not be read."""
         if self.problem:
             message = f"could not determine the settings of {self.name}: {self.problem}"
-            raise StepFailed(message, "check the host, then repeat this command")
+            hint = "check that the host answers over SSH, and that the SSH user may read the daemon's files and process"
+            raise StepFailed(message, f"{hint}; then repeat this command")
 
     def lost(self, variables: str = "", *, options: bool = True) -> list[str]:
         """Describe the settings of the process that its next start would lack, with secrets masked.

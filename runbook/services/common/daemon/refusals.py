@@ -91,7 +91,9 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
         answers = hosts.only(*declaring).examine(lambda facts: _find_declared_refusal(facts, seen))
         for name, answer in answers.items():
             if answer is not None:
-                message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
+                message, hint = (
+                    (str(answer), "check that it answers over SSH") if isinstance(answer, Unknown) else answer
+                )
                 return dict.fromkeys(daemons, StepFailed(f"on {name}: {message}", hint))
     znode_refusal = refusal_of_cluster(hosts, daemons, others)
     return {name: znode_refusal for name, flags in daemons.items() if znode_refusal and flags.launch.process is None}
@@ -109,7 +111,10 @@ def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tup
         if not flags.running and flags.source.role != "mesos_slave":
             _require_identity_of_others(edits, flags, daemons)
         if is_switch is None and flags.launch.process:
-            return f"could not ask {flags.source.unit} for its flags: it is not on the PATH", "link it to /usr/sbin"
+            return (
+                f"could not ask {flags.source.unit} for its flags: it is not on the PATH",
+                "add a link to its program in /usr/sbin",
+            )
     except StepFailed as error:
         return error.message, error.hint
     return None
@@ -132,7 +137,9 @@ def _require_accepted(new: Mapping[str, Setting], known: Mapping[str, bool], fla
         if known[name]:  # a switch has no value
             continue
         if cause := source.objection(host, flags.launch, name, setting.value):
-            raise StepFailed(f"{setting.origin}: {source.unit} would not start: {cause}", "correct the value")
+            raise StepFailed(
+                f"{setting.origin}: {source.unit} would not start: {cause}", "correct that value in the parameters"
+            )
 
 
 def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Mapping[str, Flags]) -> None:

@@ -113,7 +113,7 @@ def _refuse_incomplete_pairs(declared: set[str], written: Flags) -> None:
         is_set = name in written.upcoming and written.upcoming[name].value != "false"
         if is_set and other not in written.upcoming:
             message = f"{written.source.unit} does not start with --{name} unless --{other} is set too"
-            raise StepFailed(message, "declare both")
+            raise StepFailed(message, "set both under the daemon's `flags` in the parameters")
 
 
 def is_satisfied(name: str, setting: Setting | None, flags: Flags) -> bool:
@@ -170,7 +170,7 @@ def _has_conflicting_flag(name: str, flags: Flags) -> bool:
             continue
         conflict = f"{flags.source.unit} does not start with both --{name} and --{other} ({setting.origin})"
         if current := flags.upcoming.get(name):
-            raise StepFailed(f"{current.origin}: {conflict}", "remove one of them, then repeat this command")
+            raise StepFailed(f"{current.origin}: {conflict}", "remove one of the two flags, then repeat this command")
         if name not in flags.source.detected:
             raise StepFailed(conflict, f"remove --{other}, or manage this daemon without the runbook")
         return True

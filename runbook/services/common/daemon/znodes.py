@@ -113,7 +113,7 @@ class ZnodeFlag:
             raise _build_other_znode_error([self])
         if changes and self.parameter == MARATHON and not self.runs and self.flags.is_computed(self.name):
             raise StepFailed(
-                f"could not determine the znode in --{self.name} of {self.daemon}, which has its state",
+                f"could not determine the znode in --{self.name} of {self.daemon}, where Marathon keeps its apps",
                 f"write it as plain text in {self.flags.upcoming[self.name].origin}, then repeat this command",
             )
         if changes and self.is_unknown:

@@ -367,7 +367,7 @@ class Endpoint(HttpClient):
                 raise EndpointTimeout(
                     f"{self._describe_service(str(response.url))}: the answer was not complete after "
                     f"{self.timeouts.whole:g} s",
-                    "check the load of the host and of the network; a large cluster may need a longer limit",
+                    "check the load of the host and of the network, then repeat this command",
                 )
         return Answer(redact_url(str(response.url)), response.status, response.headers, b"".join(chunks))
 
@@ -402,13 +402,15 @@ class Endpoint(HttpClient):
         except ValueError:  # an invalid port or bracket
             origin = None
         if origin is None:
-            raise UnexpectedAnswer(message, "not an HTTP address; check which service runs there", answer=answer)
+            raise UnexpectedAnswer(
+                message, "that target is not an HTTP address: check which service sends this redirect", answer=answer
+            )
         if origin != self.address and not elsewhere:
             hint = "if the address belongs to the site, use it; otherwise check which service runs here"
             raise UnexpectedAnswer(message, hint, answer=answer)
         if answer.status in (301, 302) and method not in ("GET", "HEAD"):
             message += f" with {answer.status}, which does not define how to repeat a {method}"
-            raise UnexpectedAnswer(message, "send the request to that address", answer=answer)
+            raise UnexpectedAnswer(message, "use the address of the redirect in the parameters", answer=answer)
         return target
 
     def _raise_for_status(self, answer: Answer, method: str) -> NoReturn:

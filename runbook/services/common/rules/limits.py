@@ -23,7 +23,7 @@ from runbook.services.common.rules.log_causes import TOO_FEW_FILES, TOO_FEW_THRE
 SUSPENDED = KnownCause(
     "daemon.suspended",
     "the process of the daemon is suspended",
-    hint="let {program} continue. If it has lost its session meanwhile, it exits and must be started again",
+    hint="let {program} continue. If its ZooKeeper session has expired meanwhile, it exits and must be started again",
     on_host="kill -CONT {pid}",
     source="signal(7), SIGSTOP; the freezer of cgroups; docker pause",
 )
@@ -37,7 +37,8 @@ OUT_OF_MEMORY = KnownCause(
 THROTTLED = KnownCause(
     "daemon.throttled",
     "the daemon gets almost no processor time",
-    hint="lift CPUQuota of the unit {unit}, also in the drop-in that sets it",
+    hint="remove the CPUQuota of the unit {unit}: the command does so until the next boot, so also edit the drop-in "
+    "that sets it",
     on_host="systemctl set-property --runtime {unit} CPUQuota=",
     source="systemd.resource-control(5), CPUQuota=",
 )

@@ -44,7 +44,7 @@ FAILED = KnownCause(
 KEEPS_ENDING = KnownCause(
     "daemon.keeps-ending",
     "the daemon exits, and is restarted",
-    hint="read why {program} exits, and correct that; it is then started again by itself",
+    hint="find in its log why {program} exits, and correct that; systemd or Docker then starts it again",
     on_host="journalctl -n 50 --no-pager -u {unit}",
     source="systemd.service(5), Restart=; Docker 1.11.2, 'Restart policies'",
     kind=Kind.EFFECT,

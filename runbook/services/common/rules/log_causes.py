@@ -40,7 +40,7 @@ NO_JAVA = KnownCause(
 OLD_JAVA = KnownCause(
     "daemon.java-too-old",
     "Java is too old for the daemon",
-    hint="install Java 8, or let JAVA_HOME in the settings of {program} name it; then start it",
+    hint="install Java 8, or point JAVA_HOME in the settings of {program} to an installed Java 8; then start {program}",
     on_host="java -version",
     source="messages of OpenJDK 8",
     pattern=re.compile(r"UnsupportedClassVersionError|Unsupported major.minor version"),
@@ -79,7 +79,7 @@ NO_LIBRARY = KnownCause(
 DENIED = KnownCause(
     "daemon.access-denied",
     "the daemon has no access to a file",
-    hint="give the user that runs {program} access to the path in the evidence, then start it",
+    hint="give the user that runs {program} access to the path in the evidence, then start {program}",
     on_host=_SHOW_UNIT,
     source="errno(3), EACCES",
     kind=Kind.EFFECT,

@@ -23,8 +23,8 @@ PORT_TAKEN = KnownCause(
 ONLY_LOOPBACK = KnownCause(
     "daemon.only-loopback",
     "the daemon listens only at a loopback address",
-    hint="give {program} the address of {host}, and check that /etc/hosts does not map its name to 127.x. "
-    "Chapter {chapter} writes its settings, and asks for approval before a risky restart",
+    hint="make {program} listen at the address of {host}, and check that /etc/hosts does not map the host's name to "
+    "127.x. Chapter {chapter} writes its settings, and asks for approval before a risky restart",
     command=ROLLOUT,
     source="the addresses at which the daemon listens",
 )

@@ -57,7 +57,7 @@ BROKEN_UNIT = KnownCause(
 UNCONFIGURED = KnownCause(
     "daemon.unconfigured",
     "the daemon is installed, but its start is blocked until it is configured",
-    hint="chapter {chapter} configures and starts {program}. Do not remove the drop-in: it would run with the "
+    hint="chapter {chapter} configures and starts {program}. Do not remove the drop-in: the daemon would run with the "
     "package's defaults",
     command=ROLLOUT,
     source="systemd.unit(5), ConditionPathExists=",

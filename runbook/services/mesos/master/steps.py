@@ -71,7 +71,8 @@ def quorum_consequence(before: int, after: int) -> str:
     if abs(before - after) > 1:
         raise StepFailed(
             f"the quorum is {before}, expected {after}: Mesos can change it only by one at a time",
-            "change the number of masters in the parameters by two, apply, and repeat",
+            "add or remove only two masters in `hosts`, and apply that; repeat until the site has the masters that "
+            "you want",
         )
     if after > before:
         return (

@@ -37,7 +37,7 @@ class MasterDaemon(HostDaemon):
         if not has_replica(self.host, work_dir):
             raise StepFailed(
                 f"{work_dir} has no replica of the registry's log. Mount its disk, or apply chapter 2 while a quorum "
-                "of the others runs: if no master has a replica, they start with an empty registry"
+                "of the other masters runs. If no master has a replica, they start with an empty registry"
             )
 
 

@@ -36,7 +36,7 @@ OTHER_ZNODE = KnownCause(
 FOREIGN_IP = KnownCause(
     "mesos.ip-wrong",
     "the daemon is set to an address at which its peers cannot reach it",
-    hint="chapter {chapter} restores the value of the parameters, and restarts the daemon",
+    hint="chapter {chapter} sets the host's address from the parameters, and restarts the daemon",
     command=_APPLY,
     source="d2iq-archive/marathon#1198; mantl/mantl#1225",
 )

@@ -182,7 +182,10 @@ class EndLeftoverTasks(FactStep):
         """Return the executors below `work_dirs` and in containers. Raises StepFailed if the list may be incomplete."""
         workload = MesosWorkload.read(host)
         if workload.problem:
-            raise StepFailed(workload.problem, "fix this error on the host, then repeat this command")
+            raise StepFailed(
+                workload.problem,
+                "check that Docker answers on the host, and that the SSH user becomes root; then repeat this command",
+            )
         return workload.executors(self.work_dirs)
 
     def script(self, change: Change) -> str:

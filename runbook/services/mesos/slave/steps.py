@@ -105,7 +105,14 @@ def start_steps(
     site = site.on(host)
     if forecast.problem:
         message = f"could not determine the effect of the settings: {forecast.problem}"
-        return (RefusedSettings(SLAVE, message, "check the host, then repeat this command"),)
+        return (
+            RefusedSettings(
+                SLAVE,
+                message,
+                "check that the host answers over SSH, and that the slave's flags and work_dir can be read; then "
+                "repeat this command",
+            ),
+        )
     flags = forecast.flags or seen_from(site, host, Flags.unread(flag_source(SLAVE, site)))
     reset = _build_reset_steps(site, forecast)
     if flags.elsewhere and (reset or upgrade):  # both would act on the package's unit, which does not run this slave

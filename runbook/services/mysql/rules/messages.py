@@ -78,8 +78,8 @@ KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
         "mysql.downgrade",
         "the image has an older version than the one that wrote the data",
-        hint=f"{_KEEP}, and return to the image that wrote it (80402 in the message is 8.4.2); to go back, dump the "
-        "data there and load it into an empty directory",
+        hint=f"{_KEEP}, and return to the image that wrote it (80402 in the message is 8.4.2). To use the older "
+        "version, dump the data with the newer one, and load it into an empty directory",
         on_host=LOG,
         source="recorded from mysqld 8.4.2: tests/payloads/mysql-8.4.2; Waziup/WaziCloud#194",
         pattern=re.compile(
@@ -98,7 +98,8 @@ KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
         "mysql.upgrade-after-kill",
         "the previous version did not shut down cleanly, and this one cannot recover its data",
-        hint=f"{_KEEP}, return to the image that wrote it, and set the slave's docker_stop_timeout before the upgrade",
+        hint=f"{_KEEP}, return to the image that wrote it, and set docker_stop_timeout in mesos.slave.flags before the "
+        "upgrade",
         on_host=LOG,
         source="messages of mysqld 8.4.2",
         pattern=re.compile(
@@ -142,7 +143,8 @@ KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
         "mysql.table-name-case",
         "lower_case_table_names differs from the value with which the data was initialised",
-        hint="in the image's configuration, set it to the value that the message shows for the data dictionary",
+        hint="in the image's configuration, set lower_case_table_names to the value that the evidence shows for the "
+        "data dictionary",
         on_host=LOG,
         source=_RECENT,
         pattern=re.compile(r"Different lower_case_table_names settings"),
@@ -180,7 +182,7 @@ KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
         "mysql.other-password",
         "the data was initialised with another password",
-        hint="change it in the server with ALTER USER, or point the parameters to the old password",
+        hint="change the password in the server with ALTER USER, or point the parameters to the old password",
         on_host=LOG,
         source=_SERVER,
         pattern=re.compile(r"ERROR 1045 .*Access denied for user"),

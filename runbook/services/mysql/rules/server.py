@@ -60,7 +60,8 @@ ENDED = KnownCause(
 DATA_DENIED = KnownCause(
     "mysql.data-denied",
     "the running server may not write to its data",
-    hint="give {directory} back to the user that runs the server. Until then it cannot open further tables",
+    hint="make the user that runs the server the owner of {directory} again. Until then the server cannot open "
+    "further tables",
     on_host="chown -R {uid} {directory} && chmod -R u+rwX {directory}",
     source="provoked on the lab: tests/lab/troubles",
 )

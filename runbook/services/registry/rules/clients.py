@@ -39,7 +39,8 @@ UNTRUSTED = KnownCause(
 UNVERIFIED = KnownCause(
     "docker.registry-unverified",
     "Docker does not verify the registry's certificate",
-    hint="take {address} off the insecure registries. If that needs a restart of Docker, chapter 7 asks first",
+    hint="chapter 7 removes {address} from Docker's insecure registries. If that needs a restart of Docker, it asks "
+    "first",
     command=APPLY,
     source="Docker 1.11.2, 'Insecure registries'",
     kind=Kind.RISK,
@@ -48,7 +49,7 @@ UNVERIFIED = KnownCause(
 SET_TWICE = KnownCause(
     "docker.registries-set-twice",
     "Docker will not start again: its insecure registries are set in two places",
-    hint="chapter 7 moves the entries from the file to the command line",
+    hint="chapter 7 moves the entries from /etc/docker/daemon.json to Docker's command line",
     command=APPLY,
     source="dockerd's reference, 'Daemon configuration file'",
     kind=Kind.RISK,
@@ -65,8 +66,8 @@ PROXIED = KnownCause(
 UNREACHABLE = KnownCause(
     "docker.registry-unreachable",
     "the host does not reach the registry, so pulls fail",
-    hint="check the route and the name, and the packet filters on {host} and on {registry}: {address} must be open to "
-    "every Docker host",
+    hint="check the route to the registry, that its name resolves, and the packet filters on {host} and on "
+    "{registry}: {address} must be open to every Docker host",
     on_host="iptables -S; ip route",
     source="d2iq-archive/marathon#1083",
     kind=Kind.EFFECT,

@@ -84,7 +84,8 @@ PORT_TAKEN = KnownCause(
 OTHER_PORT = KnownCause(
     "container.other-port",
     "container published at another port",
-    hint="correct the port in the parameters, or replace {container}, which interrupts it",
+    hint="correct the port in the parameters, or let chapter {chapter} replace {container}, which interrupts the "
+    "service",
     command=APPLY,
     source="the ports of the container, compared with the parameters",
 )

@@ -30,8 +30,8 @@ AT_START = (
     KnownCause(
         "registry.configuration-invalid",
         "its configuration is missing or invalid",
-        hint="chapter 7 removes variables and commands that the parameters lack; if it finds no difference, correct "
-        "the configuration in the image",
+        hint="chapter 7 replaces a container whose variables or command differ from the parameters; if it finds no "
+        "difference, correct the configuration in the image",
         command=APPLY,
         source=_SOURCE,
         pattern=re.compile(
@@ -82,8 +82,8 @@ OF_STORAGE = (
     KnownCause(
         "registry.open-files",
         "the registry has too many open files",
-        hint="if that lasts, run `docker restart {container}`, which interrupts pushes and pulls; if it happens again, "
-        "raise LimitNOFILE of Docker's unit",
+        hint="if the error persists, run `docker restart {container}`, which interrupts pushes and pulls; if it "
+        "happens again, raise LimitNOFILE of Docker's unit",
         on_host="docker logs --tail 50 {container}",
         source="getrlimit(2), RLIMIT_NOFILE",
         pattern=re.compile(r"too many open files"),

@@ -31,7 +31,7 @@ def loading(tag: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple
 def test_a_tag_without_a_minor_version_does_not_move(tag: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for step in loading(tag, tmp_path, monkeypatch):
         assert step.plan(with_image("").state()) is not None
-        with pytest.raises(StepFailed, match="MySQL's next restart would run it on the data"):
+        with pytest.raises(StepFailed, match="MySQL would open its data with the new image"):
             step.plan(with_image(IMAGE).state())
 
 
