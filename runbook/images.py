@@ -106,19 +106,21 @@ def _translate_errors(tag: str) -> Iterator[None]:
         raise ImageUnavailable(f"Docker on this machine has no image {tag}", "run without --no-pull") from error
     except NotFound as error:
         raise ImageUnavailable(
-            f"{tag}: no such image in the registry: {error.explanation}", "correct the tag"
+            f"{tag}: no such image in the registry: {error.explanation}",
+            "correct the tag under `images` in the parameters",
         ) from error
     except (APIError, RequestException, HTTPError) as error:  # docker-py does not convert errors of urllib3 in a stream
         reason = error.explanation if isinstance(error, APIError) else error
         raise ImageUnavailable(
             f"could not get {tag}: {reason}",
-            "run this where the registry can be reached (behind a proxy: HTTPS_PROXY of dockerd), or with --no-pull if "
-            "Docker on this machine has the image",
+            "run this where the registry can be reached (behind a proxy, set HTTPS_PROXY for dockerd), or with "
+            "--no-pull if Docker on this machine has the image",
         ) from error
     except OSError as error:
         cause = error.strerror or error
         raise ImageUnavailable(
-            f"could not write the archive of {tag}: {cause}", "free space, or correct its path"
+            f"could not write the archive of {tag}: {cause}",
+            "free disk space, or correct the image's `file` in the parameters",
         ) from error
 
 
@@ -150,7 +152,10 @@ def _write_archive(client: docker.DockerClient, image: ImageParameters, progress
                 target.write(chunk)
                 progress.advance(task, len(chunk))
         if archived_id(part, image.tag) is None:
-            raise ImageUnavailable(f"Docker saved an archive without {image.tag}", "write the tag as Docker shows it")
+            raise ImageUnavailable(
+                f"the archive that Docker saved has no image tagged {image.tag}",
+                "in the parameters, write the tag exactly as `docker images` lists it",
+            )
         with part.open("rb") as file:
             os.fsync(file.fileno())
         part.replace(image.file)

@@ -82,15 +82,23 @@ def compare(
         if not re.fullmatch(r"/[!-~]*", path):
             raise _build_option_error("--path", "not the path of a URL", "begin it with /, and encode spaces")
     for id, index in olds.keys() - news.keys():
-        raise _build_option_error("--old", f"port {index} of {id} has no --new", "name both sides")
+        raise _build_option_error(
+            "--old", f"port {index} of {id} has no --new", f"add --new {id}:{index}=HOST:PORT, or remove this --old"
+        )
     for id, index in news:
         if index >= max(1, len(workloads[id].ports)):
-            raise _build_option_error("--new", f"{id} has no port {index}", "count its ports from 0")
+            raise _build_option_error(
+                "--new",
+                f"{id} has no port {index}",
+                "in APP:N, N is the position of the port in the app's definition, from 0",
+            )
         if (id, index) not in olds:
             olds[id, index] = _find_task_address(items[id], index, content)
         if (olds[id, index].host.lower(), olds[id, index].port) == (news[id, index].host.lower(), news[id, index].port):
             raise _build_option_error(
-                "--new", f"port {index} of {id} has the same address on both sides", "name the new side"
+                "--new",
+                f"port {index} of {id} has the same address on both sides",
+                "give --new the address of the exported app",
             )
     for id, workload in workloads.items():
         for check in _list_health_checks(workload):
@@ -128,7 +136,9 @@ def _parse_addresses(
             )
         if (id := f"/{match[1].strip('/')}") not in items:
             raise _build_option_error(
-                option, f"the source has no app {id}", did_you_mean(id, items) or "copy it from the report"
+                option,
+                f"the source has no app {id}",
+                did_you_mean(id, items) or "copy the app's id from the export's report.html",
             )
         if (key := (id, int(match[2] or 0))) in addresses:
             raise _build_option_error(option, f"port {key[1]} of {id} is named twice", "name it once")

@@ -82,7 +82,7 @@ def _validate_certificates(value: object) -> object:
     are_names = all(isinstance(name, str) and re.fullmatch(_DNS_NAME, name) for name in names)
     if value is not False and not (are_names and 0 < len(by_host) < 64):  # a Gateway has at most 64 listeners
         hint = 'write it like shop-tls, or {shop.example.org: shop-tls, "*": other-tls} with at most 63 hosts'
-        raise refusal("expected the name of a Secret, such names by host, or false", hint)
+        raise refusal("expected the name of a Secret, a mapping from hosts to Secrets, or false", hint)
     return value
 
 

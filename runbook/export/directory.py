@@ -50,7 +50,9 @@ def write(
         _replace_files(directory, earlier, contents)
     except OSError as error:
         message = f"{directory}: cannot be written: {error.strerror}; it is left as it was"
-        raise RunbookError(message, "choose another directory, or make room") from error
+        raise RunbookError(
+            message, "free disk space or correct the permissions, or name another directory with --to"
+        ) from error
 
 
 def read(directory: Path, name: str) -> bytes:

@@ -75,10 +75,17 @@ def _resolve_volume_decisions(workload: Deployable, decided: AppDecisions) -> di
             )
         for mount in mounts_at_path:
             if choice == "node" and not has_data(mount):
-                raise _build_decision_error(workload, "volumes", f"{path} is not a host path with data", "remove it")
+                raise _build_decision_error(
+                    workload,
+                    "volumes",
+                    f"{path} is not a host path with data, so `node` does not apply",
+                    "remove this entry from `volumes`",
+                )
             if choices.setdefault((mount.kind, mount.source), choice) != choice:
                 message = f"{path} is a volume that has a different decision under another path"
-                raise _build_decision_error(workload, "volumes", message, "name the volume once")
+                raise _build_decision_error(
+                    workload, "volumes", message, "keep only one of the volume's paths under `volumes`"
+                )
     return choices
 
 
@@ -93,7 +100,10 @@ def _add_secret_files(
             choice = choices.get((mount.kind, mount.source))
             if mount.path == path and choice:
                 raise _build_decision_error(
-                    workload, "secret_files", f"`volumes` also names {path}", "remove one of them"
+                    workload,
+                    "secret_files",
+                    f"`volumes` also names {path}",
+                    "keep the path in only one of `volumes` and `secret_files`",
                 )
             if mount.path != path and (choice not in ("image", "scratch") or (choice == "scratch" and mount.read_only)):
                 message = f"{path} is in the volume {mount.path}, which may have other files"

@@ -63,7 +63,10 @@ class SecondApproval:
         envelope = Envelope(_build_payload(self, request, answer), payload_type=TYPE).sign(keys.load(key))
         name, reason = _find_signer(AllowedSigners.load(self.allowed_signers), envelope.signatures[0])
         if name is None:  # otherwise the operator could sign again as the second person, with a listed key
-            raise SigningError(f"the operator's signature would not count: {reason}", "sign with a listed key")
+            raise SigningError(
+                f"the operator's signature would not count: {reason}",
+                "sign with a key that is listed in the site's `allowed_signers` file",
+            )
         try:
             path.parent.mkdir(exist_ok=True)
         except OSError as error:
@@ -186,6 +189,9 @@ class PendingApproval:
         signers = AllowedSigners.load(Path(self.content["allowed_signers"]))
         name, reason = second_signer(signers, self.envelope.signatures[0], signed.signatures[-1])
         if name is None:
-            raise SigningError(f"the signature would not count: {reason}", "ask someone else to sign with a listed key")
+            raise SigningError(
+                f"the signature would not count: {reason}",
+                "ask someone else to sign, with a key that is listed in the site's `allowed_signers` file",
+            )
         files.replace(self.path, signed.serialize())
         return name

@@ -254,7 +254,9 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
             message = f"{directory}: another process has resumed this record in the meantime"
             raise RecordError(message, f"run: runbook record show {directory}")
         if "overtaken" in entry and (more := set(overtaken(directory, history)) - set(entry["overtaken"])):
-            raise RecordError(f"{min(more)} has changed the site in the meantime", "repeat this command")
+            raise RecordError(
+                f"the later apply {min(more)} has changed the site in the meantime", "repeat this command"
+            )
         started = {"event": "attempt_started", "attempt": earlier + 1, "format": record.FORMAT}
         with record.journal_of(directory) as file:
             file.append({**started, **record.origin(), **entry})

@@ -30,7 +30,8 @@ def accept_losses(ledgers: Sequence[LossLedger], targets: Sequence[str]) -> list
         if len(fitting) > 1:
             sites = ", ".join(ledger.site for ledger in fitting)
             raise BackupError(
-                f"{target} matches losses of several sites: {sites}", "name a parameter file in place of the directory"
+                f"{target} matches losses of several sites: {sites}",
+                "name the parameter file of one site in place of the directory",
             )
         (ledger,) = fitting
         if target == STORE and ledger.vanished:

@@ -136,7 +136,8 @@ class Backup:
             return who
         reason = answers[0][1] if answers else "it is not signed"
         raise BackupError(
-            f"backup {self.id} has no signature from an allowed signer: {reason}", "find out who wrote it"
+            f"backup {self.id} has no signature from an allowed signer: {reason}",
+            "find out who wrote this backup before you use it",
         )
 
     def annotate(self, name: str, data: Any) -> None:

@@ -100,7 +100,10 @@ class Blobs:
             recipients.encrypt(compressed(measured()) if compression else measured(), write)
             sha256 = content.hexdigest()
             if expected not in (None, sha256):
-                raise BackupError(f"a content arrived with SHA-256 {sha256}, not {expected}", "examine its source")
+                raise BackupError(
+                    f"a file for the backup arrived with SHA-256 {sha256}, not {expected}",
+                    "check whether the original is damaged or was changed during the backup, then repeat this command",
+                )
             if known := self.find(sha256, recipients):
                 return known, False
             entry = Entry(sha256, length, sha256 if is_verbatim else stored.hexdigest(), compression=compression)

@@ -44,18 +44,18 @@ def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
     try:
         for chunk in filter(None, chunks):
             if decompressor.eof:
-                raise _build_damage_error("bytes follow its end")
+                raise _build_damage_error("extra bytes follow the end of the gzip stream")
             pending = chunk
             while not decompressor.eof and (piece := decompressor.decompress(pending, PIECE)):
                 length += len(piece)
                 if length > size:
-                    raise _build_damage_error(f"it has more than {size:,} bytes")
+                    raise _build_damage_error(f"it has more than {size:,} bytes, the size in the manifest")
                 yield piece
                 pending = decompressor.unconsumed_tail
     except isal_zlib.error as error:  # type: ignore[misc]  # its stub declares an instance
         raise _build_damage_error(str(error)) from error
     if decompressor.unused_data:
-        raise _build_damage_error("bytes follow its end")
+        raise _build_damage_error("extra bytes follow the end of the gzip stream")
     if not decompressor.eof or length < size:
         raise _build_damage_error("it ends early")
 

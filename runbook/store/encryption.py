@@ -104,7 +104,9 @@ class Identities:
             pyrage.decrypt(sample.getvalue(), list(self.keys))
         except pyrage.DecryptError:
             hint = "name the private key of a recipient; `age-keygen -y FILE` prints the public key of a file"
-            raise BackupError("this key belongs to none of the recipients", hint) from None
+            raise BackupError(
+                "the private key belongs to none of the recipients to which backups are encrypted", hint
+            ) from None
 
     def decrypt(self, file: IO[bytes]) -> Iterator[bytes]:
         """Yield the content of an encrypted file. Raises BackupError for a wrong key or a damaged file."""

@@ -119,7 +119,7 @@ class LossLedger(msgspec.Struct):
         `volatile` replaces the stored patterns. Raises BackupError if there is a file that cannot be read.
         """
         path = _build_ledger_path(store, site)
-        hint = "repair it, or use the runbook that wrote it; or move it away, and it is rebuilt from the backups"
+        hint = "repair this file, or use the release that wrote it; or move it away, and it is rebuilt from the backups"
         try:
             ledger = from_json(files.read(path), cls)
         except FileNotFoundError:

@@ -153,7 +153,7 @@ def check_format(data: bytes, place: object) -> int:
     except msgspec.MsgspecError as error:
         raise BackupError(f"{place}: damaged: {error}", "use another backup") from error
     if not 1 <= number <= FORMAT:
-        raise BackupError(f"{place}: format {number} is not known to this version", "use a later runbook")
+        raise BackupError(f"{place}: format {number} is not known to this version", "use a later release of runbook")
     return number
 
 

@@ -28,7 +28,9 @@ def remove(
     """
     readable, damaged = store.backups()
     if unknown := set(names) - set(store.ids()):
-        raise BackupError(f"{store.root}: no backup {min(unknown)}", "list the backups")
+        raise BackupError(
+            f"{store.root}: no backup {min(unknown)}", f"list the backups with `runbook backup list {store.root}`"
+        )
     if unreadable := damaged.keys() - set(names):
         hint = f"remove it too, with `runbook backup prune {store.root} --damaged`: its files cannot be determined"
         raise BackupError(damaged[min(unreadable)].message, hint)
@@ -65,7 +67,9 @@ def _require_no_loss_after(
         is_replaced = any(copy.id > name for copy in loss.find_copies(own))
         if name < loss.found_in and not is_replaced:
             message = f"{name} cannot be read, and may have the copy from before the loss of {loss.name}"
-            raise BackupError(message, "repair it, or accept that loss with --accept-loss")
+            raise BackupError(
+                message, "repair that backup, or accept the loss with `runbook backup prune --accept-loss`"
+            )
 
 
 def _require_removable(name: str, retention: Retention, losing: Collection[str]) -> None:

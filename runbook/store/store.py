@@ -99,7 +99,7 @@ class Store(StoreDirectory):
             with writing(self.root):
                 if not recipients.keys and self.root.stat().st_mode & 0o077:
                     message = f"{self.root}: others can enter it, and the backup would not be encrypted"
-                    raise BackupError(message, f"chmod 700 {self.root}, or encrypt the backup")
+                    raise BackupError(message, f"run chmod 700 {self.root}, or encrypt the backup with --recipient")
                 self.blobs.clear_temporary()
                 for name in ("files", "backups"):
                     (self.root / name).mkdir(exist_ok=True)
@@ -139,7 +139,9 @@ class Store(StoreDirectory):
             return last
         owner = f" of {site}" if site else ""
         if wanted and choosing.last(of_site, {*parts, *wanted}, {}):
-            raise BackupError(f"{self.root}: no backup{owner} holds what is selected of {', '.join(wanted)}", hint)
+            raise BackupError(
+                f"{self.root}: no backup{owner} holds any of the selected items of {', '.join(wanted)}", hint
+            )
         having = f" with {', '.join(parts)}" if of_site and parts else ""
         raise BackupError(f"{self.root}: no complete backup{owner}{having}", hint)
 

@@ -165,7 +165,15 @@ def checked(content: SourceContent, source: Path) -> SourceContent:
     for item in content.workloads:
         if (other := first.setdefault(item.id, item)) is not item:
             message = f"{item.id} is also defined in {other.origin.place}"
-            problems.append(Problem(item.origin.file, item.origin.line, "", message, "export only one of them"))
+            problems.append(
+                Problem(
+                    item.origin.file,
+                    item.origin.line,
+                    "",
+                    message,
+                    "remove one of the two definitions, or leave its file out",
+                )
+            )
     if not first:
         problems.append(Problem(source, 0, "", "the source has no app and no pod that can be read", _EXAMPLE))
         problems += [

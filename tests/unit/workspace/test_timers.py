@@ -148,7 +148,7 @@ def test_sites_that_would_meet_at_the_lock_of_one_store_are_named() -> None:
         ({"recipients": []}, "backups.recipients: required for the timers"),
         ({"recipients": ["../key"]}, "not a public key"),
         ({"identity": "../missing"}, "backups.identity: "),
-        ({"identity": "../other"}, "backups.identity: this key belongs to none of the recipients"),
+        ({"identity": "../other"}, "backups.identity: the private key belongs to none of the recipients"),
     ],
 )
 def test_no_timer_is_written_that_would_fail_every_night(values: dict[str, object], message: str) -> None:

@@ -49,7 +49,7 @@ def test_a_selected_item_is_found_in_the_newest_backup_that_holds_it(store: Stor
     assert store.find(wanted={"database": USERS.__eq__}).id == newer.id
     assert store.find(parts=["database"]).id == (newer.id if now is DROPPED else older.id)
     assert ORDERS in store.passed_over(older, ["database"])[0]
-    with pytest.raises(BackupError, match="no backup holds what is selected"):
+    with pytest.raises(BackupError, match="no backup holds any of the selected items"):
         store.find(wanted={"database": "table shop.typo".__eq__})
 
 
