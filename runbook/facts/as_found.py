@@ -26,7 +26,7 @@ class AsFound:
         return self.accepts(name, f"{current}, instead of {desired}")
 
     def desired(self, name: str, current: str, usual: str) -> str:
-        """Return the value that the entry `name` records, or else the `usual` one."""
+        """Return the value that the entry `name` records, or else `usual`. A `FirstReading` records `current` first."""
         if current != usual and self.accepts(name, current):
             return current
         return self.entries.get(name) or usual
@@ -43,6 +43,7 @@ class FirstReading(AsFound):
     waiting: Collection[str] = ()
 
     def accepts(self, name: str, current: str) -> bool:
+        """Record `current` under a new `name`, except for `waiting` paths. Return whether the entry matches."""
         if not name.endswith(tuple(self.waiting)):
             self.entries.setdefault(name, current)
         return super().accepts(name, current)

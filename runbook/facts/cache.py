@@ -66,7 +66,7 @@ class KeptFacts:
         self._began = time.time()
 
     def answers(self, facts: Iterable[AnyFact]) -> Answers:
-        """Return the cached answers to these facts, and add the times of their readings to the cache's `used`."""
+        """Return cached answers to these facts (none if fresh or closed), and add their read times to `used`."""
         store = self._owner.store
         if store is None or self._is_fresh:
             return {}

@@ -42,14 +42,14 @@ def may_have_containers(host: HostFacts) -> bool:
 
 
 def contained_processes(host: HostFacts, names: str, word: str = ".*") -> list[ContainedProcess]:
-    """Return the daemons in containers, one for each. `names` and `word` are as for `daemon_processes`.
+    """Return the daemon of each running container that has one. `names` and `word`: see `daemon_processes`.
 
     Tasks of Mesos are left out, and so are containers that no other host can reach. Docker is asked only if there is
     such a process. Raises FactUnknown.
     """
     table = host.need(Processes())
-    named = host.existing(map(Process, table.named(names)))
-    candidates = [process for process in named if process.in_container and is_daemon(process, names, word)]
+    same_name = host.existing(map(Process, table.named(names)))
+    candidates = [process for process in same_name if process.in_container and is_daemon(process, names, word)]
     if not candidates or not may_have_containers(host):
         return []
     found = []

@@ -69,6 +69,7 @@ id=$1; shift
         return [self.id, *(f"--regexp={change} {path}" for path in self.paths for change in "AC")]
 
     def read(self, fetched: Fetched) -> frozenset[str]:
+        """Return the paths that `docker diff` lists as added or changed. Raises ValueError without the end marker."""
         *lines, end = fetched.out.splitlines()
         if end != "end":
             raise ValueError("the output is incomplete")
@@ -89,6 +90,7 @@ echo "end $?\""""
     seconds = 600
 
     def read(self, fetched: Fetched) -> frozenset[str]:
+        """Return the lines of blobs and links. Raises ValueError if find or grep failed, or the output was cut."""
         top, *lines, end = fetched.out.splitlines()
         has_links = any("/link:" in line for line in lines)  # grep's status is 1 if it finds none
         is_whole = (top, end) == (".", "end 0" if has_links else "end 1") and not fetched.err

@@ -42,6 +42,7 @@ class RunningContainers(DockerFact[tuple[ListedContainer, ...]]):
     def parse_installed(
         cls, asked: Sequence[Self], fetched: Fetched
     ) -> Mapping[Self, FactAnswer[tuple[ListedContainer, ...]]]:
+        """Return the containers in the table of `docker ps`; no answer if it failed or printed no heading."""
         heading, *rows = fetched.out.strip().split("\n")
         if fetched.status or not heading.startswith("CONTAINER ID"):
             return {}

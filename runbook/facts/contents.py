@@ -28,6 +28,7 @@ class FileStart(SingleFact[Bytes]):
     script = 'head -v -c "$2" -- "$1" | base64'  # the heading tells an empty file from no answer
 
     def read(self, fetched: Fetched) -> Bytes | Missing | Unknown:
+        """Return the bytes after the heading of `head`; Missing without the file, Unknown after another error."""
         if "No such file or directory" in fetched.err:
             return Missing()
         if fetched.err:

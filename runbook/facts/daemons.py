@@ -85,7 +85,7 @@ class ProcessSearch:
         return process
 
     def owner(self, process: ProcessDetails) -> str:
-        """Return the service that controls a process; empty if none does. Raises FactUnknown.
+        """Return the name of the service that controls a process; empty if none does. Raises FactUnknown.
 
         A process that was started from a login, by cron or by rc.local is in the cgroup of that service. So another
         unit counts only if its main process is the daemon or a shell above it, or if it is an init script.

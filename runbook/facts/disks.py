@@ -45,6 +45,7 @@ exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "$@\""""
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[DiskSpace]]:
+        """Return each path's file system from its row of `df`; no answers if df failed."""
         if fetched.status:
             return {}
         _, *rows = fetched.out.splitlines()  # a row for each argument, also if they share a file system
@@ -79,6 +80,7 @@ class DiskUsage(SingleFact[int]):
     seconds = 600
 
     def read(self, fetched: Fetched) -> int | Missing:
+        """Return the bytes that du counted; Missing if the path is no directory."""
         if fetched.out.strip() == "none":
             return Missing()
         kilobytes, _ = fetched.out.split("\t", 1)
@@ -113,6 +115,7 @@ case $? in (0|124) exit 0;; (*) exit 1;; esac"""
         return [str(self.kilobytes), *self.directories]
 
     def read(self, fetched: Fetched) -> Mapping[str, int]:
+        """Return the bytes of each listed file by its path. Raises ValueError if none is listed."""
         rows = [row.split("\t", 1) for row in fetched.out.split("\n") if row]
         if not rows:  # the search may have been cut short, so this proves nothing
             raise ValueError("no file is listed")

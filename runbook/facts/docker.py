@@ -101,6 +101,7 @@ class DockerFact(Fact[T]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
+        """Return Missing for all facts if Docker is not installed, and otherwise the answers of `parse_installed`."""
         if fetched.out.strip() == NOT_INSTALLED:
             return dict.fromkeys(asked, Missing())
         return cls.parse_installed(asked, fetched)
@@ -181,10 +182,7 @@ def _parse_client_error(asked: Sequence[T], values: Mapping[str, str]) -> dict[T
 def inspected_objects(
     asked: Sequence[Asked], fetched: Fetched, details: Callable[[Mapping[str, Any]], T]
 ) -> dict[Asked, FactAnswer[T]]:
-    """Return an answer for each fact from `docker inspect`:
-
-    Found with `details(object)`, or Missing. A fact that the output does not mention is left out.
-    """
+    """Return each fact's answer from `docker inspect`: `Found(details(object))` or Missing; none if unmentioned."""
     # Later clients pass on the daemon's message, which has the name in another spelling: `centos:latest` for `centos`.
     if len(asked) == 1 and re.search(r"(?m)No such image: \S+$", fetched.err):
         return {asked[0]: Missing()}

@@ -57,6 +57,7 @@ class FileText(_PathFact[HostFile]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[HostFile]]:
+        """Return each path's status, with its content or the reason why that was not read; Missing if it is absent."""
         paths = FoundPaths.of(fetched)
         answers = {fact: paths.status(fact.path) for fact in asked}
         for fact, answer in answers.items():
@@ -100,6 +101,7 @@ class DirectoryEntries(_PathFact[tuple[HostFile, ...]]):
         )
 
     def _is_entry(self, path: str) -> bool:
+        """Return whether `path` lies below this directory, at most `depth` levels deep."""
         prefix = f"{self.path.rstrip('/')}/"
         is_below = path.startswith(prefix) and path not in (self.path, LAST)
         return is_below and path.removeprefix(prefix).count("/") < self.depth

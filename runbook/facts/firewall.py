@@ -154,6 +154,7 @@ class FilterRules(SingleFact[FilterTable]):
     script = "PATH=$PATH:/usr/sbin:/sbin\ncommand -v iptables >/dev/null || { echo none; exit; }\nexec iptables -S"
 
     def read(self, fetched: Fetched) -> FilterTable | Missing:
+        """Return the policies and rules that `iptables -S` printed; Missing without iptables."""
         if fetched.out.strip() == "none":
             return Missing()
         if "-P INPUT " not in fetched.out:

@@ -35,6 +35,7 @@ class ListeningSockets(SingleFact[tuple[ListeningSocket, ...]]):
     script = "exec ss -lntup"
 
     def read(self, fetched: Fetched) -> tuple[ListeningSocket, ...]:
+        """Return a socket for each row that ss printed. Raises ValueError without its heading."""
         heading, *lines = fetched.out.splitlines()
         if not heading.startswith("Netid"):
             raise ValueError("the heading is missing")

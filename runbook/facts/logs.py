@@ -70,6 +70,7 @@ count=$1; shift
         return (str(self.count), "-o", self.format, *self.selection)
 
     def read(self, fetched: Fetched) -> LogLines | Unknown:
+        """Return the lines before the final status line, which may be none; Unknown if journalctl failed."""
         *lines, status = fetched.out.splitlines()
         is_empty = status == "status 1" and not lines and fetched.err.strip() in ("", _NO_ENTRY)
         if status != "status 0" and not is_empty:
@@ -109,6 +110,7 @@ class LogEnd(SingleFact[LogLines]):
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        """Return the lines after the heading of `tail -v`; Missing without the file, Unknown after another error."""
         if fetched.status:
             return Missing() if _ABSENT in fetched.err else fetched.failure(self.program)
         heading, *lines = fetched.out.splitlines()
@@ -161,6 +163,7 @@ class LogMatches(SingleFact[LogLines]):
     seconds = 60
 
     def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        """Return the lines that grep found, which may be none; Missing without the file, Unknown if grep failed."""
         *lines, status = fetched.out.removesuffix("\n").split("\n")
         if status in ("status 0", "status 1"):
             return LogLines(tuple(lines))

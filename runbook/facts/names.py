@@ -46,6 +46,7 @@ class Interfaces(SingleFact[tuple[tuple[str, str], ...]]):
     script = "PATH=$PATH:/usr/sbin:/sbin; exec ip -o -4 addr"
 
     def read(self, fetched: Fetched) -> tuple[tuple[str, str], ...]:
+        """Return the pairs (interface, address) that `ip addr` printed. Raises ValueError if there is none."""
         pairs = re.findall(r"(?m)^\d+: +(\S+) +inet ([0-9.]+)", fetched.out)
         if not pairs:  # at least the loopback has one
             raise ValueError("no address is listed")

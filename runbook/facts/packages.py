@@ -62,6 +62,7 @@ class InstalledPackage(Fact[PackageVersion]):
         return answers | {fact: Found(packages[fact.name]) for fact in asked if fact.name in packages}
 
     def _parse_dpkg_answer(self, fetched: Fetched) -> FactAnswer[PackageVersion]:
+        """Return the package with its version and installation time by dpkg; or dpkg's Missing or Unknown."""
         version = dpkg.version(self.name, fetched)
         if not isinstance(version, str):
             return version
@@ -154,6 +155,7 @@ class PackageHeader(SingleFact[bytes]):
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> bytes | Missing | Unknown:
+        """Return the header that rpm printed in hex; Missing without the package, Unknown after an error."""
         if _NOT_INSTALLED.search(fetched.out) and not is_broken(fetched):
             return Missing()
         if fetched.status or is_broken(fetched) or not fetched.out.strip():

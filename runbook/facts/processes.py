@@ -113,6 +113,7 @@ class WorkingDirectories(SingleFact[tuple[str, ...]]):
     script = "readlink /proc/[0-9]*/cwd; echo end"
 
     def read(self, fetched: Fetched) -> tuple[str, ...]:
+        """Return the directories that readlink printed. Raises ValueError if there is none, or the output was cut."""
         *paths, end = fetched.out.splitlines()
         if end != "end" or not any(path.startswith("/") for path in paths):  # the reader has one too
             raise ValueError("the output is incomplete")
@@ -130,6 +131,7 @@ class OpenFiles(SingleFact[int]):
     statuses = (0, 1, 2)
 
     def read(self, fetched: Fetched) -> int | Missing:
+        """Return the number of descriptors in /proc/PID/fd; Missing if the process has ended."""
         if "No such file or directory" in fetched.err:
             return Missing()
         names = fetched.out.split()
@@ -242,6 +244,7 @@ def _parse_details(pid: int, paths: FoundPaths) -> FactAnswer[ProcessDetails]:
 
 
 def _read_namespace_and_root(root: str, paths: FoundPaths) -> tuple[str, tuple[int, int]] | None:
+    """Return the PID namespace and the root directory's device and inode for /proc/PID; None if unreadable."""
     namespace, directory = (paths.files.get(f"{root}/{name}") for name in _PLACES)
     if namespace is None or directory is None or not namespace.target:
         return None

@@ -124,6 +124,7 @@ class Uname(SingleFact[SystemName]):
     script = "exec uname -nrm"
 
     def read(self, fetched: Fetched) -> SystemName:
+        """Return the three words that `uname -nrm` printed. Raises ValueError if the second is no version."""
         hostname, kernel, machine = fetched.out.split()
         if not kernel[0].isdigit():
             raise ValueError("the kernel has no version")
@@ -255,6 +256,7 @@ class HelpText(SingleFact[str]):
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> str | Missing | Unknown:
+        """Return the help text; Missing without the program, Unknown if the output names no option."""
         if fetched.out.strip() == "none":
             return Missing()
         if "--" not in fetched.out:
@@ -272,6 +274,7 @@ class ProgramVersion(SingleFact[str]):
     script = 'command -v "$1" >/dev/null || { echo none; exit; }\nexec "$1" --version'
 
     def read(self, fetched: Fetched) -> str | Missing:
+        """Return the first line; Missing without the program. Raises ValueError if the line has no version number."""
         line = fetched.out.splitlines()[0]
         if line == "none":
             return Missing()

@@ -27,6 +27,7 @@ def _build_systemctl_script(arguments: str) -> str:
 
 
 def _lacks_systemd(fetched: Fetched) -> bool:
+    """Return whether the output shows that the host has no systemctl, or was booted with another init."""
     if fetched.status:
         return fetched.out.strip() == "unbooted" and re.search(NO_MANAGER, fetched.err) is not None
     return fetched.out.strip() == "none"
@@ -164,6 +165,7 @@ class SystemState(SingleFact[str]):
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> str | Missing:
+        """Return the state that systemctl printed; Missing without systemctl. Raises ValueError for any other text."""
         state = fetched.out.strip()
         if state == "none":
             return Missing()

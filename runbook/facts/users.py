@@ -24,6 +24,7 @@ class UserName(SingleFact[str]):
     statuses = (0, _NOT_FOUND)
 
     def read(self, fetched: Fetched) -> str | Missing:
+        """Return the first field of the passwd entry; Missing if getent knows no such user."""
         if fetched.status == _NOT_FOUND and not fetched.err:
             return Missing()
         name, _, _, _, _, _, _ = fetched.out.split(":")
@@ -64,6 +65,7 @@ exec runuser -u "$user" -- sh -c "$tests" sh "$@\""""
         return [self.user, *(word for test in tests for word in test)]
 
     def read(self, fetched: Fetched) -> tuple[str, ...]:
+        """Return the paths whose test answered `no`, each once. Raises ValueError if an answer is missing."""
         *answers, end = fetched.out.split()
         if end != "end" or not {"yes", "no"}.issuperset(answers):
             raise ValueError("the output is incomplete")

@@ -110,10 +110,16 @@ class AnchorAudit:
         oldest = min(anchor.record for anchor in kept) if len(kept) >= KEPT else ""
         rows = index.rows(outputs)
         applied = (row.record for row in rows if row.closed and (row.site, row.mode) == (site.name, Mode.APPLY))
-        lacking = [name for name in applied if name not in anchored]
-        missing = [f"{outputs / name}: not compared: it has no anchor" for name in lacking if name >= oldest]
+        unanchored = [name for name in applied if name not in anchored]
+        unanchored_lines = [
+            f"{outputs / name}: not compared: it has no anchor" for name in unanchored if name >= oldest
+        ]
         compared = [row.record for row in rows if row.record in anchored]
-        return cls([*_list_problems(places, outputs), *missing], compared, [name for name in lacking if name < oldest])
+        return cls(
+            [*_list_problems(places, outputs), *unanchored_lines],
+            compared,
+            [name for name in unanchored if name < oldest],
+        )
 
     @property
     def ok(self) -> bool:
@@ -159,7 +165,7 @@ def _list_problems(places: Mapping[str, list[Anchor] | str], outputs: Path) -> l
 
 
 def differences(anchors: Iterable[Anchor], outputs: Path, where: str) -> list[str]:
-    """Return a line for each record in `outputs` that differs from its last anchor or was removed since.
+    """Return a line for each record in `outputs` that differs from its last anchor, or was removed from here.
 
     A missing record that is older than all others counts as pruned, and is not reported.
     """
@@ -205,7 +211,7 @@ def _provide_session(site: Site, lock: SiteLock | None) -> Iterator[KazooClient 
 
 
 def _read_anchors(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
-    """Return the anchors in a znode, oldest first, and its version; no anchors and -1 if it does not exist."""
+    """Return a znode's anchors, oldest first (none if unreadable), and its version (-1 if it does not exist)."""
     try:
         data, status = client.get_async(path).get(timeout=ensemble_lock.PATIENCE)
     except NoNodeError:
@@ -217,7 +223,7 @@ def _read_anchors(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
 
 
 def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
-    """Add an anchor to a znode, replacing any earlier anchor of the same record."""
+    """Add an anchor to a znode in place of its record's earlier one; keep the last `KEPT`. Tries three times."""
     for _ in range(3):  # sites of the same name may share an ensemble
         anchors, version = _read_anchors(client, path)
         kept = [other for other in anchors if other.record != anchor.record]
@@ -238,6 +244,7 @@ def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
 
 
 def _list_changed_hosts(history: History) -> list[str]:
+    """Return the hosts on which a step has made a change, or has begun one whose result is unknown."""
     steps = (step for section in history.sections for step in section.steps)
     unknown = {host for section in history.sections for host, _ in section.unknown}
     return sorted({step["host"] for step in steps if step["status"] == Status.CHANGED} | unknown)

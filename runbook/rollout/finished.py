@@ -81,12 +81,13 @@ class Finished:
         ]
 
     def _list_limits(self) -> list[str]:
+        """Return lines on what the result does not cover: unknown results, apps left out, coverage, unfinished work."""
         history = self.history
         return [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
 
 
 def _list_error_messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Iterator[str]:
-    """Yield the error of each section, after those of its failed steps and checks that the error does not quote."""
+    """Yield per section the failed steps and checks that its error omits, then that error; last, the chapter's."""
     errors = set()
     for section in chapter.counted:
         error = (section.error or "") if section.outcome.is_failure else ""

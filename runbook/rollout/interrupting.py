@@ -55,7 +55,7 @@ class Stop:
         return self.reason() if self._is_aborted else None
 
     def raise_if_requested(self) -> None:
-        """Raise Interrupted if a signal has arrived."""
+        """If a signal has arrived, `hold` all further ones, and raise Interrupted."""
         if self._number:
             self.hold()
             raise Interrupted(self._number)
@@ -74,7 +74,10 @@ class Stop:
             self._kernel = None
 
     def handle(self, number: int, frame: FrameType | None) -> None:
-        """Store a signal. The first only asks an applying kernel to stop; otherwise raise Interrupted to abort."""
+        """Store a signal. The first asks the kernel of `passed_to` to stop safely, and a second one kills it.
+
+        Raises Interrupted on that second signal, or on the first without a kernel. After `hold`, only prints a message.
+        """
         is_first = not self._number
         if self._is_held:
             write_to_terminal(CLOSING)

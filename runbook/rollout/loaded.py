@@ -75,6 +75,7 @@ def _list_destination_fields(route: Route) -> list[Any]:
 
 
 def _list_login_fields(route: Route) -> list[Any]:
+    """Return the fields of a route that decide where it leads and how it logs in, with its proxy command masked."""
     command = route.proxy and mask_message(route.proxy.command)
     return [
         *_list_destination_fields(route),

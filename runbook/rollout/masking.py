@@ -41,7 +41,7 @@ def _mask_and_format_cell(plain: str) -> str:
 
 
 def redact_outputs(cell: NotebookNode) -> None:
-    """Mask secrets in the outputs of a cell."""
+    """Mask secrets in a cell's outputs, in place. If its source has a secret, reduce tracebacks to the error."""
     if "outputs" in cell:
         cell.outputs = nbformat.from_dict(redact_data(cell.outputs))
         for output in cell.outputs:

@@ -18,7 +18,7 @@ def find() -> Path | None:
 
 
 def name_copy(path: Path, chapter: str) -> str:
-    """Return the name of a notebook in a record. It begins with the number of its chapter, or is its operation's."""
+    """Return a notebook's file name in a record: prefixed with `NN_`, unless it has that or is named `chapter`."""
     prefix = f"{chapter.zfill(2)}_"
     if path.name.startswith(prefix) or path.stem == chapter:
         return path.name

@@ -104,7 +104,7 @@ class Notebook:
         return nb
 
     def prepare(self, parameters: Mapping[str, Any], optional: Mapping[str, Any]) -> NotebookNode:
-        """Return the notebook with its parameters inserted.
+        """Read the notebook, and return it with these parameters inserted. The file is not changed.
 
         `optional` parameters are left out if the notebook does not have them, or `parameters` has. Raises
         ParameterError if the notebook lacks any of `parameters`.
@@ -123,7 +123,7 @@ class Notebook:
 
 
 def notebooks_in(directory: Path) -> tuple[Notebook, ...]:
-    """Return the notebooks of all chapters in order. Raises ParameterError for those of another user."""
+    """Return the notebooks of all chapters in order. Raises ParameterError if another user owns one."""
     paths = sorted(directory.glob("[0-9][0-9]_*.ipynb"))
     own.refuse_foreign(directory, paths)
     return tuple(map(Notebook, paths))

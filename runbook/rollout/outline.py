@@ -27,14 +27,14 @@ Methods = Mapping[str, Callable[[ast.Call], str | None]]
 
 
 def sections_of(notebook: Path) -> tuple[str, ...]:
-    """Return the numbers of the sections that the cells of a notebook call, in order.
+    """Return the numbers of the sections that a notebook's cells call, in order. Imports its chapter's class.
 
     Calls inside functions are left out, and so are those of a chapter that cannot be imported.
     """
     imported: dict[str, str] = {}  # dotted names, by the name that the notebook binds
     known: dict[str, Methods] = {}  # the classes that the notebook defines, and the chapters that it opens
 
-    def methods(node: ast.expr) -> Methods:
+    def find_sections(node: ast.expr) -> Methods:
         name, dot, rest = ast.unparse(node).partition(".")
         return known.get(name) or (_import_sections(f"{imported[name]}{dot}{rest}") if name in imported else {})
 
@@ -48,14 +48,14 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
             case ast.ImportFrom(module=str(module), names=names):
                 imported |= {alias.asname or alias.name: f"{module}.{alias.name}" for alias in names}
             case ast.ClassDef(name=name, bases=bases):
-                inherited = {key: number for base in reversed(bases) for key, number in methods(base).items()}
+                inherited = {key: number for base in reversed(bases) for key, number in find_sections(base).items()}
                 known[name] = _merge_sections(inherited, _find_declared_sections(node))
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Attribute(value=kind, attr="open"))):
-                known[name] = methods(kind)
+                known[name] = find_sections(kind)
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Name(id=called))) if (
                 called in imported
             ):
-                known[name] = methods(ast.Name(called))  # as the first notebooks open a chapter
+                known[name] = find_sections(ast.Name(called))  # as the first notebooks open a chapter
             case ast.Call(func=ast.Attribute(value=ast.Name(id=name), attr=method), args=arguments) if name in known:
                 if method in known[name]:
                     numbers.append(known[name][method](node))

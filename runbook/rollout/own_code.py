@@ -23,7 +23,7 @@ _CHAPTER = ("open", "number", "configure", "Arguments")  # `Chapter` is in a lay
 
 
 def chapter_of(notebook: Notebook) -> type[Any] | None:
-    """Return the class that a notebook imports from `runbook.own` and opens; None if there is none.
+    """Import and return the class from `runbook.own` that a notebook opens; None if there is none.
 
     Raises ParameterError if it cannot be imported, or if its number is not that of the notebook.
     """
@@ -64,7 +64,7 @@ def validate(site: Site, notebooks: Iterable[Notebook], parameters: Mapping[str,
 
 
 def validate_sections(site: Site, notebooks: Path) -> None:
-    """Raise ParameterError for the sections below `own` that are invalid, or that no chapter declares."""
+    """Import all modules of `own/`; raise ParameterError for sections below `own` that are invalid or undeclared."""
     if not site.own:
         return
     directory = own.beside(notebooks)

@@ -156,11 +156,11 @@ def _hash_sources(request: RolloutRequest, site: Site, selected: Sequence[Notebo
     if plan is not None:
         plan.refuse_changes(paths, digests, paths.keys() - basic.keys())
         plan.refuse_other_routes(site)
-    read_again = {paths[name]: digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"}
-    of_parameters = {name: digest for name, digest in digests.items() if paths[name].suffix in SUFFIXES}
-    hashes = {"sources": digests | notebooks.hashes({name: paths[name] for name in of_parameters})}
-    return {**hashes, "sources_in_effect": of_parameters}, Terms.of(
-        site, read_again, notebooks.own_directories(selected)
+    read_by_kernels = {paths[name]: digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"}
+    yaml_digests = {name: digest for name, digest in digests.items() if paths[name].suffix in SUFFIXES}
+    hashes = {"sources": digests | notebooks.hashes({name: paths[name] for name in yaml_digests})}
+    return {**hashes, "sources_in_effect": yaml_digests}, Terms.of(
+        site, read_by_kernels, notebooks.own_directories(selected)
     )
 
 

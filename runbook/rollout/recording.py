@@ -121,7 +121,7 @@ class Recording:
         self.journal.append(Note.of(text).event())
 
     def reload_site(self) -> None:
-        """Read the parameter file again, for the anchors and the notification: it may have been edited since."""
+        """Replace the stored site by its file's present content, if valid and of the same name. `close` uses it."""
         with contextlib.suppress(ParameterError):  # the former content serves as well as it can
             site = Site.load(self._site.file)
             if site.name == self._site.name:
@@ -145,7 +145,7 @@ class Recording:
                 self.lock = lock
 
     def check_lock(self) -> None:
-        """Raise LockHeld or LockUnavailable unless a change may be made now (`SiteLock.check`).
+        """Raise LockHeld or LockUnavailable unless a change may be made now. A lost lock is taken again first.
 
         In the kernel of a rollout, that rollout is asked.
         """
@@ -155,7 +155,7 @@ class Recording:
             supervisor.check_lock()
 
     def close(self, chapter: str | None = None) -> None:
-        """Close the journal, and also the record if it was begun here; release the lock; run the operator's command.
+        """Close the journal, and release the lock. If the record began here, also close it, publish anchors, notify.
 
         `chapter` has no effect: a chapter keeps its own notebook (`running/kept_notebook.py`).
         """

@@ -226,7 +226,7 @@ class _Rollout:
         return 0
 
     def _run_chapters(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> None:
-        """Run each notebook in its own kernel, in order. An apply stops after the first chapter that fails.
+        """Run each notebook in its own kernel, in order; those in `beside` concurrently. An apply ends at a failure.
 
         The lock is renewed between chapters. Raises Interrupted after a signal, LockHeld and LockUnavailable.
         """
@@ -239,16 +239,16 @@ class _Rollout:
             kernels = (
                 stack.enter_context(contextlib.closing(self._start_kernel(item, variables))) for item in notebooks
             )
-            following = None
+            next_kernel = None
             for position, (notebook, nb) in enumerate(notebooks.items()):
                 self.lanes.wait(for_all=notebook not in self.beside)
                 self.stop.raise_if_requested()
                 if position:
                     self.recording.renew_lock()
                 channel.send({"event": "progress", "host": notebook.number, "step": f"starting {notebook.name}"})
-                kernel = following or next(kernels)
+                kernel = next_kernel or next(kernels)
                 kernel.wait()
-                following = next(kernels, None)  # starts while this chapter runs
+                next_kernel = next(kernels, None)  # starts while this chapter runs
                 if notebook in self.beside:
                     pulse = listener.pulse_of(notebook.number)
                     self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))

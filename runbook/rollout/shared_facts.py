@@ -40,6 +40,7 @@ class SharedFacts(AnswerStore):
         return super().get(host, facts)
 
     def put(self, host: Hashable, answers: Mapping[AnyFact, FactAnswer[Any]], read_at: float) -> None:
+        """Store answers here, and send those of the runbook's own fact classes to the rollout's cache."""
         super().put(host, answers, read_at)
         texts = {
             key: base64.b64encode(pickle.dumps(answers[fact])).decode() for key, fact in _index_by_key(answers).items()

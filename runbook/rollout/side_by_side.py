@@ -65,6 +65,7 @@ def is_shipped(notebook: Notebook, nb: NotebookNode) -> bool:
 
 
 def _list_code_sources(cells: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return the source of each code cell, except the cells with parameters."""
     return [
         "".join(cell["source"])
         for cell in cells

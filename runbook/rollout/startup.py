@@ -19,7 +19,7 @@ def skip_iri_grammar() -> None:
 
 
 def load_ipython_extension(_: object) -> None:
-    """Prepare a kernel before its first cell."""
+    """Before a kernel's first cell: skip a slow import, keep all output, and select the directory `own/`."""
     skip_iri_grammar()
     output.keep_all()
     own.use()  # the fork server had another environment

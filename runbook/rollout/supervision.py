@@ -76,7 +76,7 @@ class Terms:
         )
 
     def refuse_edits(self, site: Site | None = None) -> None:
-        """Raise RecordError if an input changed: each kernel reads it again, and the record has the first.
+        """Raise RecordError if an input file or an SSH route was changed or added since the rollout began.
 
         `site` is the one that the kernel has loaded.
         """

@@ -53,7 +53,7 @@ def read_passages(notebook: Path | None) -> list[Passage]:
 
 
 def interleave(passages: Sequence[Passage], cells: Sequence[tuple[RanCell, Cell]]) -> list[Cell]:
-    """Return the cells in their order, each after its text if it runs for the first time, and give all an id.
+    """Return the stored cells in order and with new ids, each after its passage's text on its first run.
 
     The text of a cell that never ran stays at its place, and a remark follows it.
     """

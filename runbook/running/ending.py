@@ -33,8 +33,8 @@ def summarize(
     initial = scope.outcome if chapter.ends_with_error else Outcome.OK  # a page need not run any action
     counted = set(map(id, sections))
     replaced = (section for section in started if id(section) not in counted)
-    earlier = [section for section in replaced if section.has_changed or section.outcome.is_failure]
-    changed = [Outcome.CHANGED for section in earlier if section.has_changed]
+    notable_reruns = [section for section in replaced if section.has_changed or section.outcome.is_failure]
+    changed = [Outcome.CHANGED for section in notable_reruns if section.has_changed]
     outcome = outcomes.of_chapter((initial, *changed, *(section.outcome for section in sections)))
     history = ChapterHistory(chapter.number, chapter.title, chapter.mode, outcome, sections=sections, not_run=not_run)
     if undone and not outcome.is_failure:
@@ -42,7 +42,7 @@ def summarize(
         history.reason = f"a rollback has taken changes back: run {', '.join(undone)} again, in this order"
         if not_run:  # the restart may be among them
             history.reason += ", and then the cells that did not run"
-    summary = Summary(history, chapter.directory, scope.selection(), earlier=earlier)
+    summary = Summary(history, chapter.directory, scope.selection(), earlier=notable_reruns)
     if chapter.is_operation or scope.span is not None:  # a rollout names the read-only hosts once, at its end
         return summary
     return replace(summary, read_only=[host.name for host in chapter.site.hosts if host.read_only])

@@ -75,7 +75,7 @@ class Inputs:
         self._turn = threading.Lock()  # the hosts of a call begin their changes in several threads
 
     def refuse_outdated(self) -> None:
-        """Raise OutdatedInput, which names the cell to rerun, if an input has changed since the chapter was opened."""
+        """Raise OutdatedInput if a parameter or file has changed since the chapter was opened. Sets `has_refused`."""
         change = self._find_changed_parameter() or self._find_changed_file()
         self.has_refused = change is not None
         if change is not None:
@@ -104,6 +104,7 @@ class Inputs:
         self.has_begun = True
 
     def _find_changed_parameter(self) -> str | None:
+        """Describe the first notebook parameter that has changed since the chapter opened; None if none has."""
         if not self._parameters:
             return None
         for name, value in read_parameters(self._chapter).items():

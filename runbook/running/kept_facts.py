@@ -38,7 +38,7 @@ class FactKeeping:
             cache.open()
 
     def read_ahead(self) -> None:
-        """Fetch the chapter's `expected_reads` for the cache."""
+        """Fetch the chapter's `expected_reads` into the cache, unless it is closed or only a range of sections runs."""
         has_range = self._scope.first or self._scope.last  # a range needs only some of them
         if cache.is_open and self._expects_reads and not has_range:
             from runbook.running.read_ahead import fetch_reads  # loads the engine

@@ -52,7 +52,7 @@ class KeptNotebook:
         log.on_change = self._save_draft
 
     def end(self, shown: object, *, is_left: bool) -> None:
-        """Write the notebook for the last time. Raises RecordError.
+        """Stop following the cells, drop this run's cells from the log, and write the final draft. Raises RecordError.
 
         `shown` is the summary or the error that ends the run, which its cell has not displayed yet; None without one.
         `is_left`: the run ends without the cell that finishes it.
@@ -80,6 +80,7 @@ class KeptNotebook:
             cells.pop()
 
     def _save_draft(self) -> None:
+        """Rewrite the draft with the cells so far. Print a RecordError instead of raising it."""
         try:
             self._write_notebook(self._log.list_cells())
         except RecordError as error:  # the cell must still run: it may roll back
@@ -111,14 +112,16 @@ class KeptNotebook:
         Preparations are the cells before the kernel's first run, such as imports. As they may set a parameter too,
         the harmless defaults are then repeated after them.
         """
-        setting = [cell for cell in earlier if self._sets_parameters(cell)]
-        own = [cell for cell in setting if not cell.source.startswith("# Parameters\n")]
-        fullest = max(reversed(own), key=lambda cell: len(parameter_cells.list_constants(cell.source)), default=None)
+        parameter_setters = [cell for cell in earlier if self._sets_parameters(cell)]
+        not_injected = [cell for cell in parameter_setters if not cell.source.startswith("# Parameters\n")]
+        fullest = max(
+            reversed(not_injected), key=lambda cell: len(parameter_cells.list_constants(cell.source)), default=None
+        )
         original = fullest or RanCell("", None)
         defaults = RanCell(parameter_cells.with_values(original.source, parameter_cells.HARMLESS), None)
         values = RanCell(_format_values("Parameters of this run", self._parameters), None)
-        first = (cell for cell in earlier if cell.began is None and cell not in setting)
-        others = [cell for cell in first if not _opens_chapter(cell)]  # such a cell has failed
+        before_log = (cell for cell in earlier if cell.began is None and cell not in parameter_setters)
+        others = [cell for cell in before_log if not _opens_chapter(cell)]  # such a cell has failed
         harmless = {name: value for name, value in parameter_cells.HARMLESS.items() if name in self._parameters}
         if others or harmless.keys() - parameter_cells.list_constants(original.source):
             others.append(RanCell(_format_values("Defaults for another run", harmless), None))
@@ -134,7 +137,7 @@ def _format_values(comment: str, values: Mapping[str, object]) -> str:
 
 
 def _format_last_cell(opening: RanCell) -> str:
-    """Return the cell that ends the notebook of a run which was left. It lets papermill finish another run."""
+    """Return the source of a last cell for a run that was left: a comment, and a `finish()` for papermill's reruns."""
     assigned = re.search(r"(?m)^(\w+) *= *[A-Z]\w*\.open\(", opening.source)
     if assigned is None:
         return _LEFT

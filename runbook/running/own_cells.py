@@ -64,7 +64,7 @@ class OwnCells:
         self.is_counting = False
 
     def add(self, event: events.Event) -> None:
-        """Add an event from outside the sections to the section of its cell."""
+        """Add an event to the running cell's section. A step, check, gate or change begins one; others are dropped."""
         with self._turn:
             if self.is_counting and self._running is None and event["event"] in _COUNTED:
                 self._begin_section()
@@ -72,7 +72,7 @@ class OwnCells:
                 self._running.add(event)
 
     def end_section(self, error: BaseException | None = None) -> None:
-        """End the section of the running cell, if it has one. `error` is the exception that ended the cell."""
+        """Emit the end of the running cell's section, if any, with the outcome that the cell's `error` implies."""
         with self._turn:
             section, self._running = self._running, None
         if section is None:
@@ -89,6 +89,7 @@ class OwnCells:
             emit_end(section, Outcome.FAILED, seconds, failure=parts)
 
     def _begin_section(self) -> None:
+        """Start a section without a number for the current cell, add it to the chapter's log, and emit its start."""
         self._parts += 1
         self._began = time.monotonic()
         self._running = SectionHistory("", TITLE, self._chapter.mode, call=f"cell {self._cell}, part {self._parts}")
@@ -106,6 +107,7 @@ class OwnCells:
             self._cell = str(next(self._numbers))
 
     def _end_cell(self, result: Any) -> None:
+        """Store whether the cell was interrupted, and end its section. On success, supersede its earlier failures."""
         error = result.error_in_exec if result else None
         self.was_interrupted = isinstance(error, KeyboardInterrupt)
         self.was_aborted |= isinstance(error, Aborted)

@@ -111,7 +111,7 @@ class ChapterRecord:
             self._recording.note(note)
 
     def note_parameter_warnings(self) -> None:
-        """Warn of each parameter that looks like a secret, or has no effect: its edit would otherwise pass as `ok`."""
+        """Record a note for each secret-like, unwritable or ineffective parameter, whose edit would pass as `ok`."""
         site = self._chapter.site
         notes = [
             events.Note.warning(f"{problem.place}: {problem.field}: {problem.message}; {problem.hint}")
@@ -134,7 +134,7 @@ class ChapterRecord:
             write_to_terminal(f"{note.marked}\n")
 
     def append(self, event: events.Event) -> None:
-        """Write an event to the journal. Raises RecordError, except for that of a script."""
+        """Journal an event, and wake the display. Raises RecordError, except for the event of a script."""
         if self._run is not None:
             event = {**event, "run": self._run}
         self._scripts.append(event, self._recording.journal)
@@ -181,7 +181,10 @@ class ChapterRecord:
             self._recording.note(events.Note.warning(f"the notebook of this run is incomplete: {error.message}"))
 
     def close(self) -> None:
-        """Close the journal, and release the lock. Raises RecordError."""
+        """Stop recording, and release the lock. Close the record if it began here, or its rollout is gone.
+
+        After an interruption, print the summary of a closed record. Raises RecordError.
+        """
         output.report_cut()
         self._unsubscribe()
         self._channel.close()

@@ -26,7 +26,7 @@ class Itinerary:
         self._completed = list(scope.completed)  # each entry skips one call
 
     def skip_unless_due(self, number: str, title: str, call: str) -> bool:
-        """Skip a section that is outside the range or was completed, and show why. Return whether it was skipped."""
+        """Return whether a section is out of range or completed. If so, add it to `called`; print and record why."""
         is_outside = self._scope.excludes(number, self.called)
         completed = next((section for section in self._completed if section.is_call(number, title, call)), None)
         if is_outside:

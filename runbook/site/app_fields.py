@@ -188,6 +188,7 @@ def unknown_fields(value: Any, place: Location, shape: Any = _APP) -> Iterator[t
 
 
 def _as_number(value: Any, kind: _Kind) -> Any:
+    """Return a quoted number, or for megabytes a size such as `2G`, as a number; any other value unchanged."""
     number = as_megabytes(value) if kind is _MEGABYTES else value
     if isinstance(number, str) and _QUOTED_NUMBER.fullmatch(number):
         return float(number) if "." in number else int(number)
@@ -254,6 +255,7 @@ class _Checker:
             return self.file.refuse((*place, "secret"), error.message, error.hint or "")
 
     def _convert_text(self, value: Any, place: Location) -> Any:
+        """Return a string, or a number or boolean as the file spells it; or record a problem and return None."""
         text = value if isinstance(value, str) else self.file.written.get(place)
         if text is None:
             return self._refuse_type(place, value, "a string", "put the value in quotes")
@@ -262,6 +264,7 @@ class _Checker:
         return text
 
     def _convert_choice(self, value: Any, choices: tuple[str, ...], place: Location) -> Any:
+        """Return the choice that equals `value` in any case; or record a problem and return None."""
         if not isinstance(value, str):
             return self._refuse_type(place, value, "a string", f"known: {', '.join(choices)}")
         if choice := next((choice for choice in choices if choice.lower() == value.lower()), None):
@@ -331,6 +334,7 @@ def environment_violations(app: Mapping[str, Any], location: Location) -> Iterat
 
 
 def _find_reference_error(text: JsonValue) -> SecretError | None:
+    """Return the error if `text` is not a valid reference to a secret; otherwise None. Nothing is resolved."""
     try:
         SecretReference(str(text)).within(Path("/"))
     except SecretError as error:

@@ -82,6 +82,7 @@ class Declarations:
             self._add_item(data, file, (), None)
 
     def _add_all(self, items: Any, file: ParameterFile, place: Location, group: str | None) -> None:
+        """Add each app or group of the list `items`. Record a problem in `file` if it is neither a list nor None."""
         if isinstance(items, list):
             for position, item in enumerate(items):
                 self._add_item(item, file, (*place, position), group)

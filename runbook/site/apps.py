@@ -37,7 +37,7 @@ class DeclaredApps:
 
 
 def apps_of(site: SiteParameters, file: ParameterFile) -> DeclaredApps:
-    """Return the apps of a site. Problems of the parameter file are also recorded in `file`."""
+    """Read the `app_files`, and return all apps of a site. Problems of the parameter file are recorded in `file`."""
     found = Declarations(files=[file])
     defaults = {} if file.gives("app_files") else site.apps
     found.add_section(file, file.data.get("apps") if file.gives("apps") else defaults)
@@ -106,11 +106,11 @@ def _resolve_dependencies(
     for key, app in apps.items():
         own = _resolve_dependency_keys(app, known, is_group=False)
         definitions[key] = {**app.definition, **({"dependencies": [f"/{name}" for name in own]} if own else {})}
-        every = dict.fromkeys(
+        all_dependencies = dict.fromkeys(
             [*own, *(name for group in _list_enclosing_groups(key) for name in of_groups.get(group, ()))]
         )
-        needs[key] = tuple(dict.fromkeys(member for name in every for member in members.get(name, ())))
-        undeclared[key] = tuple(f"/{name}" for name in every if name not in known)
+        needs[key] = tuple(dict.fromkeys(member for name in all_dependencies for member in members.get(name, ())))
+        undeclared[key] = tuple(f"/{name}" for name in all_dependencies if name not in known)
     order = _sort_by_dependencies(needs, apps)
     problems = (*unread, *(problem for file in found.files for problem in file.problems))
     return DeclaredApps(apps, definitions, needs, undeclared, order, paths, problems)
@@ -193,6 +193,7 @@ def masked_app(app: AppDefinition) -> AppDefinition:
 
 
 def _mask_variable(name: str, value: Any) -> Any:
+    """Return the value of an app's variable with its secrets masked. A reference is returned unchanged."""
     if not isinstance(value, str):
         return value
     if is_secret_value(name, value):

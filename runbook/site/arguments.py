@@ -133,6 +133,7 @@ def _check_input_file(text: str) -> str:
 
 
 def _check_key_files(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return `names` unchanged. Raises a `refusal` for one that is neither a public key nor a local path."""
     for name in names:
         if not is_public_key(name):
             _check_input_file(name)
@@ -140,6 +141,7 @@ def _check_key_files(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _check_site_directory(text: str, info: ValidationInfo) -> str:
+    """Return `text` unchanged. Raises a `refusal` unless it is empty or a path on this machine."""
     site = getattr(info.context, "site", None)
     if text:
         checked_path(text, site.file.parent if site else Path())
@@ -157,6 +159,7 @@ def _default_to_site_store(text: str, info: ValidationInfo) -> str:
 
 
 def _require_store(text: str) -> str:
+    """Return the directory of the backups unchanged. Raises a `refusal` if it is empty."""
     if not text:
         hint = "name it here, or once for all commands as `backups.store` in the parameter file"
         raise refusal("the directory of the backups is not named", hint)
@@ -182,6 +185,7 @@ def above_zero(value: object) -> float:
 
 
 def _require_not_negative(value: object, info: ValidationInfo) -> float:
+    """Return a number of at least 0 unchanged. Raises a `refusal` for anything else."""
     if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
         hint = f"write a number, for instance -p {info.field_name}=5"
         raise refusal(f"{shortened(repr(value))} is not a number of at least 0", hint)

@@ -115,7 +115,7 @@ def found_on(site: SiteParameters, host: str) -> dict[str, str | None]:
 
 
 def found_flags(site: OverridableSite, host: str, role: DaemonRole) -> dict[str, str | None]:
-    """Return the flags that a daemon keeps, whatever the parameters give. None: the flag stays unset."""
+    """Return the flags of a daemon that `as_found` fixes on a host (None: unset). `resources` may gain `ports`."""
     entries = found_on(site, host)
     flags = {flag: entries[flag_entry(role, flag)] for flag in FLAGS[role] if flag_entry(role, flag) in entries}
     if resources := flags.get("resources"):
@@ -133,20 +133,20 @@ def with_ports(resources: str, ports: PortRanges) -> str:
 def displaced(site: SiteParameters) -> Iterator[tuple[Location, str]]:
     """Yield the location of each parameter that `as_found` makes ineffective, with the entry that replaces it."""
     for field in dict.fromkeys(FLAG_PARAMETERS):
-        names = [name for name, role in _FLAG_ROLES.items() if field in FLAGS[role][name.partition(".")[2]]]
-        if site.as_found.keys().isdisjoint(names):
+        entry_names = [name for name, role in _FLAG_ROLES.items() if field in FLAGS[role][name.partition(".")[2]]]
+        if site.as_found.keys().isdisjoint(entry_names):
             continue
         section, *rest = field.split(".")
         is_used = False
         for position, host in enumerate(site.hosts):
-            own = [name for name in names if _FLAG_ROLES[name] in host.roles]
-            if any(host.name not in site.as_found.get(name, {}) for name in own):
+            host_entries = [name for name in entry_names if _FLAG_ROLES[name] in host.roles]
+            if any(host.name not in site.as_found.get(name, {}) for name in host_entries):
                 is_used = True
-            elif own:
-                yield ("hosts", position, "overrides", field), own[0]
-                yield ("hosts", position, *rest), own[0]
+            elif host_entries:
+                yield ("hosts", position, "overrides", field), host_entries[0]
+                yield ("hosts", position, *rest), host_entries[0]
         if not is_used:
-            yield (section, *rest), names[0]
+            yield (section, *rest), entry_names[0]
 
 
 def with_other_ports(site: OverridableSite) -> Iterator[tuple[Location, str]]:

@@ -107,17 +107,17 @@ def why_refused(role: DaemonRole, name: str, value: Any) -> Refusal | None:
 
 def refused_pairs(role: DaemonRole, settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the names of each pair of settings that together keep the daemon from starting."""
-    given = {name: value for name, value in settings.items() if value is not None}
+    not_null = {name: value for name, value in settings.items() if value is not None}
     pairs = list(_EXCLUSIVE.get(role, ()))
     if role == "marathon":
-        pairs += [(name, f"disable_{name}") for name in given]
+        pairs += [(name, f"disable_{name}") for name in not_null]
     if role in _MESOS:  # two names of one flag
-        pairs += [(name, name.replace("slave", "agent")) for name in given if "slave" in name]
-    yield from (pair for pair in pairs if given.keys() >= set(pair))
-    if given.get("icc") is False and given.get("iptables") is False:
+        pairs += [(name, name.replace("slave", "agent")) for name in not_null if "slave" in name]
+    yield from (pair for pair in pairs if not_null.keys() >= set(pair))
+    if not_null.get("icc") is False and not_null.get("iptables") is False:
         yield "icc", "iptables"
     for least, most in (("minSessionTimeout", "maxSessionTimeout"), ("local_port_min", "local_port_max")):
-        limits = [str(given.get(name)) for name in (least, most)]
+        limits = [str(not_null.get(name)) for name in (least, most)]
         if all(map(str.isdecimal, limits)) and int(limits[0]) > int(limits[1]):
             yield least, most
 
@@ -155,6 +155,7 @@ def where_secrets_belong(role: DaemonRole, name: str) -> str:
 
 
 def _is_secret(role: DaemonRole, name: str, value: Any) -> bool:
+    """Return whether a setting's value is certainly a secret. A path or `file://` value of Mesos is none."""
     from runbook.secrets.recognition import is_plain_secret  # compiles patterns that most sites do not need
 
     if role in _MESOS and str(value).startswith(("file://", "/")):
@@ -192,6 +193,7 @@ def _find_text_error(role: DaemonRole, name: str, value: str) -> Refusal | None:
 
 
 def _find_docker_type_error(name: str, value: Any) -> Refusal | None:
+    """Return message and hint if a known key of daemon.json has a value of the wrong type; else None."""
     for kind, expected, names in _DOCKER_TYPES:
         if _is_among(name, names) and type(value) is not kind:
             return type_mismatch(expected, value), f"write {expected}, or Docker does not start"

@@ -33,7 +33,7 @@ _SECTIONS: Mapping[str, Role] = {
 
 
 def without_effect(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
-    """Yield a problem for each parameter that the file sets, and that has no effect on the loaded site."""
+    """Yield a problem for each parameter of the file that has no effect, or makes alarms or backups fail."""
     for field, cause, remedy in _find_unused_fields(site):
         if file.gives(field):
             yield file.problem(field, f"no effect, because {cause}", f"{remedy}, or remove it")

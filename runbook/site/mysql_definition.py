@@ -136,7 +136,7 @@ def has_empty_root_password(app: Definition) -> bool:
 
 
 def completed(mysql: MySqlParameters, file: ParameterFile) -> MySqlParameters:
-    """Return the section with the values that follow from its definition. Problems are recorded in `file`."""
+    """Return `mysql` with its definition checked, and omitted values taken from that. Records problems in `file`."""
     if mysql.definition is None:
         for name in (*_WITHOUT_DEFAULT, *PASSWORDS.values()):
             if getattr(mysql, name) is None:
@@ -170,8 +170,8 @@ def completed(mysql: MySqlParameters, file: ParameterFile) -> MySqlParameters:
     if has_empty_root_password(app):
         values["root_password"] = None
     values = {name: value for name, value in values.items() if name not in given}
-    kept = {place: PREFIX + name for place, name in used.items() if place[0] in app}
-    return mysql.model_copy(update=values | {"definition": with_values(app, kept)})
+    placeholders_to_restore = {place: PREFIX + name for place, name in used.items() if place[0] in app}
+    return mysql.model_copy(update=values | {"definition": with_values(app, placeholders_to_restore)})
 
 
 def is_refused(file: ParameterFile) -> bool:

@@ -71,6 +71,7 @@ class OverridableSite(SiteParameters):
         return list(dict.fromkeys(values)) or [self.value(name)]
 
     def _build_view(self, host: str) -> Self:
+        """Return a copy with this host's overrides in place of another's, and the site-wide values in `_overridden`."""
         own = _convert_overrides(self._overriding[host]) if host in self._overriding else {}
         view = self
         for name, value in (self._overridden | own).items():

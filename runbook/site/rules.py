@@ -120,6 +120,7 @@ def _refuse_ambiguous_memory(site: SiteParameters, file: ParameterFile) -> Itera
 
 @rule("mesos.https", "mesos.ca", "marathon.https_port", "marathon.disable_http", "marathon.ca")
 def _require_https_for_its_settings(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each `ca` or `disable_http` that is set although its service has no HTTPS."""
     if site.mesos.ca and not site.mesos.https:
         yield "mesos.ca", "has no effect without HTTPS", "set mesos.https to true, or remove it"
     for field in ("marathon.ca", "marathon.disable_http"):
@@ -132,6 +133,7 @@ def _require_https_for_its_settings(site: SiteParameters, file: ParameterFile) -
 
 @rule("ssh", "hosts.ssh")
 def aliases_have_a_configuration(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for a site-wide `ssh.alias`, and for each host's alias without `ssh.config`."""
     if site.ssh.alias is not None:
         yield "ssh.alias", "an alias names one host, not all", "move it to `ssh:` of that host"
     for location, host in located_hosts(site, file):
@@ -142,6 +144,7 @@ def aliases_have_a_configuration(site: SiteParameters, file: ParameterFile) -> I
 
 @rule("hosts.roles")
 def roles_have_what_they_need(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation, at its first host, for each role that needs another role which no host has."""
     for role, facts in ROLES.items():
         if facts.needs and not site.having(facts.needs):
             for location, _ in itertools.islice(located_hosts(site, file, role), 1):
@@ -156,14 +159,14 @@ def containers_have_docker(site: OverridableSite, file: ParameterFile) -> Iterat
     for location, host in located_hosts(site, file):
         if "docker" in host.roles:
             continue
-        users = [role for role in host.roles if ROLES[role].created_in]
+        roles_using_docker = [role for role in host.roles if ROLES[role].created_in]
         if "mesos_slave" in host.roles and "docker" in site.on(host).mesos.slave.containerizers.split(","):
-            users.append("mesos_slave")
-        if users:
+            roles_using_docker.append("mesos_slave")
+        if roles_using_docker:
             hint = "add the role docker"
-            if "mesos_slave" in users:
+            if "mesos_slave" in roles_using_docker:
                 hint += "; a slave without it needs `mesos.slave.containerizers: mesos`"
-            message = f"{host.name} needs the role docker for {' and '.join(users)}"
+            message = f"{host.name} needs the role docker for {' and '.join(roles_using_docker)}"
             yield (*location, "roles"), message, hint
 
 
@@ -212,6 +215,7 @@ def hosts_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Viol
 
 @rule()
 def one_registry(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each host with the role registry after the first."""
     registries = [*located_hosts(site, file, "registry")]
     for location, _ in registries[1:]:
         message = f"{registries[0][1].name} already has the role registry; two registries would not share their images"
@@ -260,6 +264,7 @@ def _refuse_even_count(count: int, role: Role, permission: str) -> Iterator[Viol
 
 @rule("zookeeper")
 def unit_has_no_blanks(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
+    """With `zookeeper.start_at_boot`, yield a violation for each directory of a member that has a blank."""
     for location, host in located_hosts(site, file, "zookeeper"):
         for name in ("home", "data_dir", "log_dir", "pid_dir"):
             if site.zookeeper.start_at_boot and " " in getattr(site.on(host).zookeeper, name):
@@ -356,6 +361,7 @@ def entries_as_found_are_valid(site: SiteParameters, file: ParameterFile) -> Ite
 
 @later_rule
 def _refuse_unusable_found_flags(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each flag in `as_found` that is malformed, or is a key without a value."""
     yield from as_found.malformed_flags(site)
     for place in file.omitted:
         match place:
@@ -469,6 +475,7 @@ def _locate_offered_ports(site: OverridableSite, file: ParameterFile) -> dict[Lo
 
 @rule("registry.security", "registry.tls", "registry.user")
 def registry_security(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for TLS without `registry.tls`, and for a user on a registry without TLS."""
     if site.registry.security == "tls" and site.registry.tls is None:
         hint = "add registry.tls with `certificate`, `key` and `ca`"
         yield "registry.security", "tls requires a certificate", hint
@@ -479,6 +486,7 @@ def registry_security(site: SiteParameters, file: ParameterFile) -> Iterator[Vio
 
 @rule("registry.user", "registry.password")
 def registry_credentials(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation if the registry has only one of `user` and `password`."""
     if site.registry.user is not None and site.registry.password is None:
         yield "registry.user", "the user has no password", "add registry.password, a reference to a secret"
     if site.registry.user is None and site.registry.password is not None:
@@ -487,6 +495,7 @@ def registry_credentials(site: SiteParameters, file: ParameterFile) -> Iterator[
 
 @rule("registry.security", "registry_web.variables")
 def web_ui_supports_tls(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation if the registry uses TLS, and the web UI is of the old kind that cannot."""
     if site.having("registry_web") and site.registry.security == "tls" and site.registry_web.variables != "url":
         yield (
             "registry.security",
@@ -497,6 +506,7 @@ def web_ui_supports_tls(site: SiteParameters, file: ParameterFile) -> Iterator[V
 
 @rule()
 def web_ui_reaches_registry(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation if the site has a web UI, and its registry has a loopback address."""
     for location, host in located_hosts(site, file, "registry"):
         if site.having("registry_web") and (host.address == "localhost" or host.address.startswith("127.")):
             message = f"the registry web UI cannot reach the registry at {host.address} from its container"
@@ -534,6 +544,7 @@ def archives_have_a_version(site: SiteParameters, file: ParameterFile) -> Iterat
 
 @rule("mysql.host", "hosts.name", "hosts.roles")
 def mysql_runs_on_a_slave(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation if `mysql.host` is set, and names no slave."""
     slaves = [host.name for host in site.having("mesos_slave")]
     if site.mysql.host is not None and site.mysql.host not in slaves:
         hint = did_you_mean(site.mysql.host, slaves) or "name a host with this role"
@@ -577,6 +588,7 @@ def mysql_starts(site: SiteParameters, file: ParameterFile) -> Iterator[Violatio
 
 @rule("approvals", "hosts")
 def approvals_name_hosts(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Yield a violation for each host in `approvals` that the site does not have."""
     names = dict.fromkeys(host.name for host in site.hosts)
     for position, approval in enumerate(site.approvals):
         for number, name in enumerate(approval.hosts):
@@ -594,6 +606,7 @@ def second_approvers_have_keys(site: SiteParameters, file: ParameterFile) -> Ite
 
 @rule("approvals", "require_reason")
 def approvals_have_reasons(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """With `require_reason`, yield a violation for each approval that has no reason."""
     for position, approval in enumerate(site.approvals):
         if site.require_reason and not approval.reason.strip():
             message = f"the approval of {approval.gate} has no reason, which `require_reason` demands"

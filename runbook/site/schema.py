@@ -721,7 +721,7 @@ class SiteParameters(Parameters):
         return {**self.declared_in_file(host, role), **self._reverted.get((host.name, role), {})}
 
     def with_reverted(self, settings: Mapping[tuple[str, DaemonRole], Mapping[str, Any]]) -> Self:
-        """Return the site with further declared settings, by host and role. Without any, it is the same object."""
+        """Return a copy whose `declared` includes these settings, by host and role; without any, the site itself."""
         if not settings:
             return self
         site = self.model_copy()

@@ -222,7 +222,7 @@ class Site(overrides.OverridableSite):
         return sorted([*self.without_effect(), *guesses, *self._unwritable.values()])
 
     def find_margin(self, name: str) -> str | None:
-        """Return the indentation that a further entry of the list `name` needs; None if the file lacks that key."""
+        """Read the file again, and return the indentation of the entries of the list `name`; None without that key."""
         if name not in self._file.data:
             return None
         below = read_text(self.file).splitlines()[self._file.lines[name,] :]
@@ -367,7 +367,7 @@ class Site(overrides.OverridableSite):
     # sections of the user's own chapters
 
     def own_section(self, name: str, model: type[Section]) -> Section:
-        """Return `own.NAME` as an instance of `model`, with the model's defaults for what the file lacks.
+        """Return `own.NAME` as a `model`, with its defaults. Resolves its secrets, which are masked from then on.
 
         Raises ParameterError with the line of each refused value, and of each secret that cannot be resolved.
         """

@@ -60,6 +60,7 @@ class ParameterFile:
         self._record_problem(location, self.problem(location, message, hint))
 
     def _record_problem(self, location: Location, problem: Problem) -> None:
+        """Store a problem, and mark its location as refused. Raises ParameterError at `MOST_PROBLEMS`."""
         self.problems.append(problem)
         self.refused.add(location)
         if len(self.problems) >= MOST_PROBLEMS:

@@ -230,7 +230,7 @@ class SshConfig:
         self._blocks = {id(file): _Blocks(file) for file in (*self._files, *included)}
 
     def locate(self, name: str) -> tuple[str, str | None]:
-        """Return address and alias of a host that a person named by either. The alias is None if none is needed."""
+        """Return address and alias (None if not needed) of a host named by either. May run `Match exec` commands."""
         if not _NAME.fullmatch(name):  # a cluster may announce any text
             return name, None
         if not re.fullmatch(r"[\d.]+", name):
@@ -332,7 +332,7 @@ def read_config(path: Path) -> SshConfig:
 
 
 def portable(path: Path) -> str:
-    """Return a path for a parameter file that several people use: absolute, or below `~`."""
+    """Return a path for a shared parameter file: as `~/.ssh/…` if it lies there, and otherwise absolute."""
     absolute = Path(os.path.abspath(os.path.expanduser(path)))
     return f"~/{absolute.relative_to(Path.home())}" if absolute.is_relative_to(Path.home() / ".ssh") else str(absolute)
 
@@ -369,7 +369,7 @@ def _host_matches(patterns: Sequence[str], name: str) -> bool:
 
 
 def _canonicalize_hostname(options: Options) -> str:
-    """Return the host name in lower case, with the first of CanonicalDomains in which it exists."""
+    """Return the host name in lower case. With CanonicalizeHostname, add the first domain in which DNS finds it."""
     name, directive = options.hostname.lower(), options.first("canonicalizehostname")
     if directive is None or not options.enabled(directive.name) or re.fullmatch(r"[\d.]+|.*:.*", name):
         return name
@@ -395,7 +395,10 @@ def _canonicalize_hostname(options: Options) -> str:
 
 
 def _read_directives(path: Path, base: Path, depth: int) -> tuple[Directive, ...]:
-    """Return the directives of a file. `base` is the directory of relative names in Include."""
+    """Read and validate a file, and those that it includes relative to `base`; return its directives.
+
+    Raises ParameterError for an invalid line, or if another user can write the file.
+    """
     text = read_regular(path, LARGEST).decode("utf-8-sig", errors="surrogateescape")
     status = path.stat()
     if status.st_uid not in (0, os.getuid()) or status.st_mode & stat.S_IWOTH:

@@ -107,6 +107,7 @@ class _Resolver:
         return replace(route, jump=jump)
 
     def _look_up_jump_host(self, directive: Directive, text: str) -> Options:
+        """Parse one `[USER@]HOST[:PORT]` of a ProxyJump, and return that host's options. Raises ParameterError."""
         hop = _HOP.fullmatch(text)
         if hop is None or (hop["port"] and not port_number(hop["port"])):
             raise directive.error(f"{text!r} is not a jump host", "write [USER@]HOST[:PORT], with commas between hosts")
@@ -115,6 +116,7 @@ class _Resolver:
 
 
 def _list_option_paths(options: Options, name: str) -> tuple[Path, ...]:
+    """Return the expanded path in each line of the option `name`, each once; `none` becomes /dev/null."""
     lines = options.directives.get(name, ())
     paths = (
         _expand_path(line, line.words[0], options) if line.words[0] != "none" else Path(os.devnull) for line in lines
@@ -134,6 +136,7 @@ def _list_known_hosts_files(options: Options) -> tuple[Path, ...]:
 
 
 def _list_other_trust_options(options: Options) -> tuple[str, ...]:
+    """Return the options, with file and line, by which `ssh` accepts a host key that is in no known_hosts file."""
     lines = (options.first(name) for name in OTHER_TRUST)
     active = (line for line in lines if line and line.words and line.words[0].lower() not in OTHER_TRUST[line.name])
     return tuple(f"{line.keyword} ({line.file}:{line.line})" for line in active)

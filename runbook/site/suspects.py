@@ -92,7 +92,7 @@ class _Diff:
         return any(map(value.occurs_in, self.added)) and not any(map(value.occurs_in, self.removed))
 
     def sets(self, value: _Value) -> bool:
-        """Return whether a new line has the name and the value. The name of a list or a file stands in another line."""
+        """Return whether an added line has the value and its name. For a lone value, the name may be in any line."""
         if any(value.occurs_in(line) and value.is_named_in(line) for line in self.removed):
             return False  # another part of that line has changed, as in `port 8600: 5001/tcp`
         for line in filter(value.occurs_in, self.added):

@@ -80,6 +80,7 @@ def _build_moment(text: str, match: re.Match[str], now: datetime, zone: tzinfo |
 
 
 def _parse_day(word: str | None, today: date) -> date:
+    """Return the date for `today` (also for None), `yesterday`, or an ISO date. Raises ValueError."""
     if word is None or word == "today":
         return today
     if word == "yesterday":

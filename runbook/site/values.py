@@ -57,6 +57,7 @@ def _check_port(number: int) -> int:
 
 
 def _parse_day(value: object) -> date:
+    """Return the date written as YYYY-MM-DD. Raises a `refusal` for anything else."""
     try:
         return date.fromisoformat(str(value) if re.fullmatch(r"\d{4}-\d\d-\d\d", str(value), re.ASCII) else "")
     except ValueError:
@@ -147,6 +148,7 @@ def _resolve_store_path(value: object, info: ValidationInfo) -> object:
 
 
 def _refuse_private_key(value: object) -> object:
+    """Return `value` unchanged. Raises a `refusal` if it contains a private key of age, or one in PEM."""
     if isinstance(value, str) and re.search("AGE-SECRET-KEY-|PRIVATE KEY-----", value, re.IGNORECASE):
         hint = "remove it from this file; `recipients` takes public keys, and `identity` the path of a file"
         raise refusal("this is a private key", hint)
@@ -159,6 +161,7 @@ def is_public_key(text: str) -> bool:
 
 
 def _check_notification(text: str) -> str:
+    """Return `text` unchanged if it is empty, or a valid command or `mailto:`. Otherwise raises a `refusal`."""
     try:
         if text:  # empty: none
             notify_syntax.split(text)
@@ -185,6 +188,7 @@ PERIOD_HINT = "write years, months, weeks, days and hours as y, m, w, d and h, f
 
 
 def _check_image_name(text: str) -> str:
+    """Return `text` unchanged if it is `[REGISTRY/]NAME[:TAG][@DIGEST]`. Otherwise raises a `refusal`."""
     component = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
     domain = r"(?:[A-Za-z0-9.-]+:\d+/|[A-Za-z0-9-]+\.[A-Za-z0-9.-]+/)?"
     version = r"(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?"

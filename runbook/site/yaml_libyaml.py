@@ -59,6 +59,7 @@ class _Composer:
         self._anchors: dict[str, YamlNode] = {}
 
     def document(self) -> YamlNode:
+        """Consume all events, and return the root. Raises _Unusual unless it is one document with a list or mapping."""
         self._expect_events(yaml.StreamStartEvent, yaml.DocumentStartEvent)
         root = self._build_node(self._next_event(), depth=1, in_brackets=False)
         self._expect_events(yaml.DocumentEndEvent, yaml.StreamEndEvent)

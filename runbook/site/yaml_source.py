@@ -211,7 +211,7 @@ class _Builder:
         return text
 
     def _refuse_joined(self, location: Location, entry: str, line: int) -> None:
-        """Refuse `{a:b}` or `{a=b}` under the name `a`: the rest may be a secret."""
+        """Record a problem for the key `a:b` or `a=b`, under the name `a` alone: the rest may be a secret."""
         place = (*location, re.split("[:=]", entry)[0])
         self._file.lines[place] = line
         self._file.refuse(place, "YAML reads key and value as one key", "write a colon and a blank between them")

@@ -209,7 +209,7 @@ class _Attempt(Generic[Client, State]):
             step.verify(self._client, change, applied)
 
     def record_change(self, status: Status) -> ApplyResult:
-        """Record the change with `status`, or that there is none."""
+        """Record and return the result: the planned change with `status`, or `ok` if there is none."""
         if not self._change:
             return self.record(Status.OK)
         return self.record(status, self._change.summary, self._change.diff)
@@ -251,6 +251,7 @@ class _Refused(Exception):
 
 
 def _build_gate_requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
+    """Return the gate requests of a change, each with the hashes of the lines that the change would add."""
     return [
         replace(request, diffs=diff_hashes((step.service, step.label, request.question), change.additions))
         for request in change.requests()
@@ -316,7 +317,7 @@ class _GateRounds(Generic[Client, State]):
         return self._change
 
     def is_outdated(self, change: Change | None) -> bool:
-        """Return whether a change lacks an approval, or its preconditions held only after a wait.
+        """Return True if a change lacks an approval. Else await its preconditions; return True if it had to wait.
 
         Raises _Refused and StepFailed.
         """

@@ -34,12 +34,14 @@ class Command(Step):
         return self.name
 
     def probe(self) -> str:
+        """Return the sh text that runs `probe_script`, and prints `holds=STATUS` and then its output."""
         # In a function, because old shells can misparse what is inside `$( )` (see shell.py).
         return (
             f'asked() {{ (\n{self.probe_script}\n) 2>&1; }}\nout=$(asked); echo "holds=$?"; printf \'%s\\n\' "$out"\n'
         )
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Return the change `run`, with the probe's masked output as the current state; None if the probe succeeded."""
         first, _, output = state.partition("\n")
         if first == "holds=0":
             return None

@@ -171,7 +171,7 @@ def _format_option_value(field: str, value: Any) -> str:
 
 
 def _find_extra_networks(inspected: Mapping[str, Any], host: Mapping[str, Any]) -> Iterator[tuple[str, Pair]]:
-    """Return the additional networks (`docker network connect`) of a container on the default network."""
+    """Yield the additional networks (`docker network connect`) of a container on the default network."""
     if host.get("NetworkMode") in (None, "", *_DEFAULTS["NetworkMode"]):
         for name in (inspected.get("NetworkSettings") or {}).get("Networks") or ():
             if name != "bridge":
@@ -252,6 +252,7 @@ def variables(config: Mapping[str, Any]) -> dict[str, str]:
 def _find_extra_exposed_ports(
     config: Mapping[str, Any], host: Mapping[str, Any], image: Mapping[str, Any]
 ) -> Iterator[tuple[str, Pair]]:
+    """Yield each exposed port that is neither published nor exposed by the image."""
     known = {*(host.get("PortBindings") or ()), *(image.get("ExposedPorts") or ())}
     for port in config.get("ExposedPorts") or ():
         if port not in known:
@@ -261,7 +262,7 @@ def _find_extra_exposed_ports(
 def _find_extra_volumes(
     inspected: Mapping[str, Any], host: Mapping[str, Any], image: Mapping[str, Any]
 ) -> Iterator[tuple[str, Pair]]:
-    """Return the mounts that are not directories of the host: anonymous volumes, and those of another container."""
+    """Yield the mounts that neither the image nor a bind or mount option defines: anonymous or borrowed volumes."""
     known = {*(image.get("Volumes") or ()), *(mount["Target"] for mount in host.get("Mounts") or ())}
     known |= {bind.split(":")[1] for bind in host.get("Binds") or () if ":" in bind}
     known = {path.rstrip("/") for path in known}

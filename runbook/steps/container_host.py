@@ -68,11 +68,11 @@ def port_holders(host: HostFacts, name: str, ports: Collection[int]) -> tuple[li
     if not ports:
         return [], []
     containers = {container.id: container for container in publishers(host, name, ports)}
-    others = set(ports).difference(*(published_ports(container.inspected) for container in containers.values()))
-    if not others:
+    unpublished = set(ports).difference(*(published_ports(container.inspected) for container in containers.values()))
+    if not unpublished:
         return list(containers.values()), []
     processes = []
-    for listener in listeners(host, others):
+    for listener in listeners(host, unpublished):
         if container := _find_listener_container(host, listener):
             containers[container.id] = container
         else:
@@ -81,6 +81,7 @@ def port_holders(host: HostFacts, name: str, ports: Collection[int]) -> tuple[li
 
 
 def _find_listener_container(host: HostFacts, listener: Listener) -> ContainerDetails | None:
+    """Return the container in whose cgroup a listening process runs; None if there is none."""
     process = host.value(Process(listener.pid)) if listener.pid else None
     if process is not None and (match := _CONTAINER_ID.search(process.cgroups)):
         return host.value(InspectedContainer(match[1]))

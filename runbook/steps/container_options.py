@@ -115,6 +115,7 @@ def create_options(inspected: Mapping[str, Any], setting: str) -> list[str] | No
 
 
 def _build_publish_options(host: Mapping[str, Any], port: str) -> Iterator[str]:
+    """Yield `--publish` for each binding of the host's `port` in the HostConfig `host`; `any` is a random port."""
     for inside, bindings in (host.get("PortBindings") or {}).items():
         for binding in bindings or ():
             address, outside = binding.get("HostIp") or "", binding.get("HostPort") or ""

@@ -164,6 +164,8 @@ class Container(Restartable):
         return (DockerInfo(), InspectedContainer(self.name), InspectedImage(self.image))
 
     def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+        """Return the roles whose daemon runs in a container that has this name, or publishes one of these ports."""
+
         def is_meant(container: ContainerDetails) -> bool:
             return container.name == self.name or not container.published_ports.keys().isdisjoint(self.ports)
 
@@ -226,7 +228,7 @@ class Container(Restartable):
         return [f"{name}: {value}" for name, value in self._list_desired_settings({}).items()]
 
     def _find_existing_container(self, host: HostFacts) -> Mapping[str, Any] | None:
-        """Return the container that `plan` compares, if there is one."""
+        """Return the container to compare: the holder of a desired port, or else the one with this name, or None."""
         return self._find_port_holder(host) or self._inspect_named_container(host)
 
     def _compare_settings(
@@ -245,11 +247,11 @@ class Container(Restartable):
     def _list_kept_settings(
         self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts
     ) -> list[str]:
-        """Return the settings that stay as they are, also in a new container."""
+        """Return the settings that a replacement must keep: none here. `ServiceContainer` overrides this."""
         return []
 
     def _report_kept_settings(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
-        """Return the report on a container that differs only in settings that are kept."""
+        """Return a report-only change for the `kept` settings: None here. `ServiceContainer` overrides this."""
         return None
 
     def _build_replacement_function(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
@@ -282,13 +284,17 @@ class Container(Restartable):
         return [word for words in options.values() for word in words or ()]
 
     def _plan_in_place(
-        self, inspected: Mapping[str, Any], differences: dict[str, tuple[str, str]], taking: tuple[str, ...], where: str
+        self,
+        inspected: Mapping[str, Any],
+        differences: dict[str, tuple[str, str]],
+        takeover_actions: tuple[str, ...],
+        where: str,
     ) -> Change | None:
         """Return the change that renames, updates or starts the existing container; None if nothing differs.
 
         Adds `state` to `differences` if the container does not run.
         """
-        actions = [*taking, *(["update"] if "restart" in differences else [])]
+        actions = [*takeover_actions, *(["update"] if "restart" in differences else [])]
         status = inspected["State"]
         if status.get("Paused") or not status["Running"] or status.get("Restarting"):
             actions.append("unpause" if status.get("Paused") else "start")
@@ -378,17 +384,19 @@ class Container(Restartable):
     def _describe_replacement(self, inspected: Mapping[str, Any], settings: Collection[str] = ()) -> str:
         """Return the gate's text: what a replacement loses, and which data and `settings` it keeps."""
         desired = {_normalize_directory(host): _normalize_directory(inside) for host, inside in self.volumes.items()}
-        staying = {mount.destination: mount.source for mount in mounts(inspected) if mount.setting in settings}
-        sources = {inside: source for inside, source in _map_mount_sources(inspected).items() if inside not in staying}
-        exchanged = {host: inside for host, inside in desired.items() if sources.get(inside, host) != host}
+        kept_mounts = {mount.destination: mount.source for mount in mounts(inspected) if mount.setting in settings}
+        sources = {
+            inside: source for inside, source in _map_mount_sources(inspected).items() if inside not in kept_mounts
+        }
+        new_sources = {host: inside for host, inside in desired.items() if sources.get(inside, host) != host}
         loss = "everything else that it wrote is lost"
-        if kept := ", ".join(host for host in (*staying.values(), *desired) if host not in exchanged):
+        if kept := ", ".join(host for host in (*kept_mounts.values(), *desired) if host not in new_sources):
             loss = f"the data in {kept} is kept, {loss}"
         parts = [loss]
         for inside, source in sorted(sources.items()):
             if desired.get(source) != inside:
                 parts.append(f"the data in its {inside} stays behind in {source}")
-        for host, inside in exchanged.items():
+        for host, inside in new_sources.items():
             parts.append(f"its {inside} will hold only what is in {host}: nothing is copied")
         if others := [setting for setting in settings if not setting.startswith("volume ")]:
             parts.append(f"these settings are kept: {', '.join(others)}")
@@ -413,6 +421,7 @@ class Container(Restartable):
         return return_of(former, self.name)
 
     def has_returned(self, host: HostFacts, former: DaemonReading, failed: str) -> bool:
+        """Return whether the `former` container is up again under its former name."""
         container = named_container(host, former.details["name"])
         return container is not None and container.id == former.instance and _is_up(container.inspected)
 
@@ -529,15 +538,15 @@ class ServiceContainer(Container):
             kept.add("command")
         if "restart" in differences and starting_units(host, self.name):
             kept.add("restart")
-        options = inspected["HostConfig"]
+        host_config = inspected["HostConfig"]
         current, desired = (
-            _list_port_settings(options),
+            _list_port_settings(host_config),
             {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()},
         )
         is_published = all(current.get(key, "").startswith(inside) for key, inside in desired.items())
         for key in (key for key in differences if key.startswith("port ")):
-            moves = key in desired or current[key].startswith(tuple(desired.values()))
-            if is_published or not moves or options.get("NetworkMode") == "host":
+            is_service_port = key in desired or current[key].startswith(tuple(desired.values()))
+            if is_published or not is_service_port or host_config.get("NetworkMode") == "host":
                 kept.add(key)
         kept |= self.implied
         others = differences.keys() - kept - {"name"}
@@ -601,7 +610,7 @@ def _get_container_name(inspected: Mapping[str, Any]) -> str:
 
 
 def _map_mount_sources(inspected: Mapping[str, Any]) -> dict[str, str]:
-    """Return the volume or the host's directory that holds each mounted path of a container."""
+    """Return the volume or the host's directory behind each mount of a container, by its path in the container."""
     sources = {}
     for mount in inspected.get("Mounts") or ():
         if mount.get("Name"):
@@ -680,7 +689,7 @@ def _format_restart_policy(policy: Mapping[str, Any]) -> str:
 
 
 def _list_port_settings(host: Mapping[str, Any]) -> dict[str, str]:
-    """Return the published ports in a HostConfig."""
+    """Return the published ports of a HostConfig as settings, such as `{"port 8600": "5000/tcp"}`."""
     ports: dict[str, list[str]] = {}
     for inside, bindings in (host.get("PortBindings") or {}).items():
         for binding in bindings or ():
@@ -690,7 +699,7 @@ def _list_port_settings(host: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _list_volume_settings(host: Mapping[str, Any]) -> dict[str, str]:
-    """Return the volumes in a HostConfig, with the options that change what the container can do."""
+    """Return the mounts of a HostConfig as settings, such as `{"volume /opt/a": "/data (read-only)"}`."""
     volumes = {}
     for bind in host.get("Binds") or ():
         outside, inside, *options = bind.split(":")

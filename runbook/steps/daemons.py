@@ -68,13 +68,14 @@ def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
 
 
 def roles_of_containers(host: HostFacts, is_meant: Callable[[ContainerDetails], bool]) -> tuple[Role, ...]:
-    """Return the roles whose daemon runs only in a container for which `is_meant` is true. Raises FactUnknown."""
+    """Return the roles whose daemon runs not on the host, but in a container that `is_meant`. Raises FactUnknown."""
     units = (unit for unit, program in DAEMON_PROCESSES.items() if not daemon_processes(host, *program))
     found = ((unit, daemon) for unit in units for daemon in contained_processes(host, *DAEMON_PROCESSES[unit]))
     return roles_of_names(*(unit for unit, daemon in found if is_meant(daemon.container)))
 
 
 def _is_started_by(commands: str, container: ContainerDetails) -> bool:
+    """Return whether a unit's `commands` name the container or its image, or run Compose and it is Compose's."""
     config = container.inspected["Config"]
     if re.search("docker[- ]compose", commands) and "com.docker.compose.project" in (config.get("Labels") or {}):
         return True
@@ -82,6 +83,7 @@ def _is_started_by(commands: str, container: ContainerDetails) -> bool:
 
 
 def _list_daemon_names(process: ProcessDetails) -> list[str]:
+    """Return the words that identify a process as a cluster's daemon: its main class, jar or program; else none."""
     if process.name == "java":
         return [word for word in process.arguments if _JAVA_DAEMON.fullmatch(word)]
     if re.fullmatch("docker(-current|-latest)?", process.name):  # `docker run` has that name too

@@ -165,7 +165,7 @@ class _FileStep(FactStep):
         return present
 
     def list_values(self, host: HostFacts) -> Sequence[str]:
-        """Return the lines of the host's file that hold the step's values, masked."""
+        """Return the lines of the host's file that hold the step's values, masked; none if it is missing or unread."""
         present = host.value(self._file)
         if present is None or present.content is None:
             return ()
@@ -295,7 +295,7 @@ class File(_FileStep):
         return self._bytes.decode("utf-8", "backslashreplace"), self.mode, self.owner, self.group
 
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:
-        """Return the content of a file that holds one value. A longer file is no value."""
+        """Return `lines` if the file has exactly one, which is then its value; otherwise none."""
         return lines if len(lines) == 1 else ()
 
     def _format_diff(self, present: HostFile | None, digest: str) -> str:

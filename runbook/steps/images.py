@@ -240,6 +240,7 @@ class Image(FactStep):
         return replaced
 
     def _plan_by_tag(self, host: HostFacts) -> Change | None:
+        """Return None if the host has an image with the tag; else a change that waits for the archive or for Docker."""
         diff = before_after({self.tag: ("no such image", "present")})
         if later := self._plan_without_docker(host, diff):
             return later
@@ -248,6 +249,7 @@ class Image(FactStep):
         return Change(f"load {self.file.name}, once it is on this machine", diff)
 
     def _plan_without_docker(self, host: HostFacts, diff: str) -> Change | None:
+        """Return the change to show while Docker is missing or stopped; None if it answers."""
         if self.exists_on(host):
             return None
         return once_docker_answers(f"load {self.file.name}", host, diff)
@@ -283,9 +285,9 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     if hosts and not hosts.managed():  # no archive is needed
         return hosts.apply(steps, name=name)
     if hosts.mode is not Mode.VERIFY:
-        inherited = _are_inherited(hosts.selected(), list_host_steps)
-        hosts.site.check_files(roles, skip_unknown=inherited)
-        if not inherited:
+        hosts_have_images = _are_inherited(hosts.selected(), list_host_steps)
+        hosts.site.check_files(roles, skip_unknown=hosts_have_images)
+        if not hosts_have_images:
             return hosts.apply(steps, name=name, deadline=UPLOAD_DEADLINE)
 
     images = {step for host in hosts.selected() for step in list_host_steps(host) if isinstance(step, Image)}

@@ -48,11 +48,12 @@ def from_packages(host: HostFacts, fact: Fact[Value]) -> Value | None:
 
 
 def has_packages(host: HostFacts, name: str) -> bool:
-    """Return whether the host has rpm or dpkg. An answer about the package `name` proves that."""
+    """Return False only if the host is known to have neither rpm nor dpkg. Asks for the package `name` first."""
     return _may_have_package_manager(host, InstalledPackage(name))
 
 
 def _may_have_package_manager(host: HostFacts, fact: Fact[Value]) -> bool:
+    """Return False only if `fact` is unknown, and the host is known to have neither rpm nor dpkg."""
     if not isinstance(host[fact], Unknown):
         return True
     platform = host[Platform()]
@@ -102,6 +103,7 @@ def in_container(host: HostFacts, unit: str) -> ContainedProcess | None:
 
 
 def _was_removed(host: HostFacts, name: str) -> bool:
+    """Return whether systemd still knows the unit `name` although its file is gone, as after a package's removal."""
     unit = host.value(Unit(name))
     if unit is None:
         return False

@@ -60,6 +60,7 @@ class JsonMembers(EditedFile):
         return [f"{json.dumps(name)}: {json.dumps(current[name])}" for name in names if name in current]
 
     def script(self, change: Change) -> str:
+        """Return the sh text that writes the file. For a new file, it first creates the directory."""
         script = super().script(change)
         if change.observed == "absent":
             return f"mkdir -p {quote(self.path.rpartition('/')[0])} || exit 1\n{script}"
@@ -112,6 +113,7 @@ class JsonMembers(EditedFile):
 
 
 def _build_unique_dict(pairs: Sequence[tuple[str, JsonValue]]) -> dict[str, JsonValue]:
+    """Return the members of a JSON object as a dict. Raises ValueError if a name occurs twice."""
     names = [name for name, _ in pairs]
     if twice := {name for name in names if names.count(name) > 1}:
         raise ValueError(f"{min(twice)} occurs twice")

@@ -51,7 +51,7 @@ class ContainerDirectory(FactStateStep):
         return (DirectoryLabels(self.path),)
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
-        """Return the current and desired SELinux type of the directory and its entries, if Docker uses SELinux."""
+        """Return each path's current and desired SELinux type; none if Docker ignores SELinux, or kept as found."""
         labels = host.value(DirectoryLabels(self.path))
         if labels is None or not is_switched_on(host, "selinux-enabled"):
             return {}

@@ -131,6 +131,7 @@ class Package(FactStateStep, DaemonStep):
         return f"install {self.name}" if current == _NONE else f"replace {current} by {desired}"
 
     def script(self, change: Change) -> str:
+        """Return the sh text that installs the saved files with rpm, or else the exact or newest version with yum."""
         if self.software:
             return install_script(change)
         if version := self.version or change.chosen:
@@ -179,7 +180,7 @@ class Rpm(FactStep, DaemonStep):
         return () if self.has_guards else roles_of_package(site, self.package)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the change that uploads and installs the file; None if the host has that version."""
+        """Return the upload and installation, None if that version is there, or a report if it runs unpackaged."""
         installed = installed_as(host, self.package, self.version)
         if installed == self.version:
             return None

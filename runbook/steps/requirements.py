@@ -31,10 +31,10 @@ class _Capabilities(NamedTuple):
 
 
 def require_fit(software: Software, packages: Sequence[SavedPackage], host: HostFacts) -> None:
-    """Raise StepFailed if packages that are installed together require another version than the host has."""
+    """Raise StepFailed if one of `packages` requires an exact version of something that the host has in another."""
     capabilities = {package.name: _read_capabilities(software.path(package)) for package in packages}
-    brought = {name for own in capabilities.values() for name in own.provided}
-    needed = sorted({name for own in capabilities.values() for name in own.required} - brought)
+    provided_together = {name for own in capabilities.values() for name in own.provided}
+    needed = sorted({name for own in capabilities.values() for name in own.required} - provided_together)
     host.load(map(ProvidedVersions, needed))
     installed = {name: versions for name in needed if (versions := host.value(ProvidedVersions(name)))}
     conflicts = {

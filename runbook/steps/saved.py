@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 def to_install(packages: Sequence[SavedPackage], host: HostFacts, version: str = "") -> list[SavedPackage]:
-    """Return the packages that are not installed. Raises FactUnknown.
+    """Return those of `packages` that the host lacks, or must update to `version`. Raises FactUnknown.
 
     An installed dependency keeps its version, unless it is saved in `version`, that of the package that needs it: both
     are then parts of one program, like docker-engine and docker-engine-selinux.
@@ -118,6 +118,7 @@ class Dependencies(FactStep):
         return [InstalledPackage(package.name) for package in self.software.packages(self.files)]
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the upload and installation of the packages that the host lacks; None if none, or it has `unless`."""
         if self.unless and host.value(ProgramPath(self.unless)):
             return None
         if not (packages := to_install(self.software.packages(self.files), host)):

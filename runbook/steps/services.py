@@ -155,7 +155,7 @@ class _ServiceBase(FactStateStep, DaemonStep, Restartable):
         return daemon.settings if daemon.instance else ()
 
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
-        """Describe the file `path` as drift if it was modified after the process started; otherwise return nothing."""
+        """Return the drift of `path` if it was modified after the running process started; otherwise `{}`."""
         started = self.read_daemon(host).started
         if not started or not newer(self.label, host, started, frozenset(), [path]):
             return {}

@@ -106,7 +106,7 @@ class PackagedUnit(FactStep, ReportOnlyStep):
         return (Unit(self.unit), PackageFiles(self.package), *verified)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a report-only change that lists how the unit differs from its package; None if it does not."""
+        """Return a report-only change if the unit differs from its package, or has none to compare with; else None."""
         if (
             from_packages(host, PackageFiles(self.package)) is None
             and (host.value(Unit(self.unit)) or NO_UNIT).fragment
@@ -125,17 +125,17 @@ class PackagedUnit(FactStep, ReportOnlyStep):
         A file with an entry is compared even if it is allowed.
         """
         prefix, reported = f"{self.label}: ", self.differences(host)
-        everything = replace(self, allowed=()).differences(host)
-        found = [name.removeprefix(prefix) for name in host.as_found.entries if name.startswith(prefix)]
-        differences = {f"no longer as found: {text}": "" for text in found if text not in everything}
+        including_allowed = replace(self, allowed=()).differences(host)
+        adopted = [name.removeprefix(prefix) for name in host.as_found.entries if name.startswith(prefix)]
+        differences = {f"no longer as found: {text}": "" for text in adopted if text not in including_allowed}
         fragment = (host.value(Unit(self.unit)) or NO_UNIT).fragment
-        for text, diff in everything.items():
+        for text, diff in including_allowed.items():
             content = diff
             if fragment and " shadows " in text:  # its diff would change with the package
                 content = "".join(file.added for file in UnitFile.all_of(host, [fragment]))
             if content and host.as_found.accepts(prefix + text, f"checksum {sha256(content.encode())[:12]}"):
                 continue
-            if text in found:
+            if text in adopted:
                 differences[f"edited since it was found: {text}"] = diff
             elif text in reported:
                 differences[text] = diff
@@ -193,7 +193,7 @@ class PackagedUnit(FactStep, ReportOnlyStep):
     def _find_edited_files(
         self, changed: Iterable[ChangedFile], fragment: Sequence[UnitFile]
     ) -> Iterator[tuple[str, str]]:
-        """Yield a description and a diff for each packaged program or unit file changed since its installation."""
+        """Yield a description and a diff for each edited or removed program or unit file that is not accepted."""
         units = {file.path: file for file in fragment}
         for file in changed:
             flags, path = file.flags, file.path

@@ -39,18 +39,18 @@ class Approving:
         return Consent(frozenset(self.gates), self.plan.name, consequences, self.reason, diffs)
 
     def validate(self, notebooks: Iterable[NotebookNode], own_gates: tuple[str, ...] = ()) -> None:
-        """Raise ParameterError for a gate that these notebooks cannot have.
+        """Raise ParameterError for a name in `--approve` that is no gate of the runbook, a notebook or `own_gates`.
 
-        A notebook may name a gate of its own, or import a module that does. `own_gates` are those of the parameters.
+        Nothing is checked if a notebook imports other code than the runbook's, which may have any gate.
         """
         code = "\n".join(cell.source for nb in notebooks for cell in nb.cells if cell.cell_type == "code")
         if re.search(r"^\s*(from|import) (?!runbook\b(?!\.own\b))", code, re.MULTILINE):
             return
-        own = re.findall(r"""(?:gate=|ask\(|GateRequest\()\s*["']([^"']+)""", code)
+        notebook_gates = re.findall(r"""(?:gate=|ask\(|GateRequest\()\s*["']([^"']+)""", code)
         if problems := [
             Problem(COMMAND_LINE, 0, "--approve", f"there is no gate {gate!r}", _suggest_gate(gate))
             for gate in self.gates
-            if gate not in (*GATES, *own, *own_gates)
+            if gate not in (*GATES, *notebook_gates, *own_gates)
         ]:
             raise ParameterError(problems)
 

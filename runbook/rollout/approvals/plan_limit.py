@@ -31,7 +31,7 @@ def limit_of(plan: str, steps: Iterable[Entry], applied: Iterable[Entry]) -> Pla
 
 
 def current_limit(plan: ReviewedPlan, directory: Path) -> PlanLimit:
-    """Return the limit for the next chapter of the apply whose record is in `directory`."""
+    """Read the journals of this plan's applies, up to the one in `directory`, and return the limit that is left."""
     earlier = [other for other in applies_of(plan.name, record.parent_of(directory)) if other.name != directory.name]
     applied = (entry for other in (*earlier, directory) for entry in journal.read(other / journal.NAME))
     return limit_of(plan.name, plan.steps, applied)

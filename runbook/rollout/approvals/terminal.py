@@ -46,7 +46,7 @@ class Terminal:
     _closed: threading.Event = field(default_factory=threading.Event)
 
     def ask(self, gate: str, consequences: str, require_reason: bool) -> GateAnswer:
-        """Show the consequences of a gate, and wait for the answer without a limit. The end of the input refuses."""
+        """Show a gate's consequences, and return the typed answer and reason. No timeout; end of input refuses."""
         with self.paused():
             termios.tcflush(self.keyboard, termios.TCIFLUSH)  # what was typed before the question is no answer to it
             self.console.print(Text(f"\ngate {gate}", style="bold yellow"))

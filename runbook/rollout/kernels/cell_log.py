@@ -43,7 +43,7 @@ class RanCell:
     clears_next: bool = False
 
     def add(self, kind: str, content: dict[str, Any]) -> None:
-        """Add the content of a message to the outputs. What exceeds `LARGEST_OUTPUT` is replaced by a notice."""
+        """Add a message to `outputs`, after any pending clear. Output beyond `LARGEST_OUTPUT` becomes one notice."""
         if self.clears_next:
             self.outputs, self.clears_next = [], False
         if self.size > LARGEST_OUTPUT:
@@ -102,12 +102,14 @@ class CellLog:
                 cell.outputs = []
 
     def _update_display(self, content: dict[str, Any]) -> None:
+        """Replace the data of each logged output that has the display id of `content`."""
         for cell in self._cells:
             for shown in cell.outputs:
                 if shown.get("transient") == content["transient"]:
                     shown |= {"data": content["data"], "metadata": content["metadata"]}
 
     def _add_cell(self, source: str, count: int | None) -> None:
+        """Append a cell to the log as running since now, with the ids of the kernel's current request."""
         request = self._shell.kernel.get_parent("shell")
         cell_id = (request.get("metadata") or {}).get("cellId")
         with self._turn:
@@ -119,6 +121,7 @@ class CellLog:
             self.on_change()
 
     def _end_cell(self, result: Any) -> None:
+        """Store the end time of the running cell, if there is one, and call `on_change`."""
         running = next((cell for cell in reversed(self._cells) if cell.began and not cell.ended), None)
         if running is None:  # IPython announces only the end of an empty cell
             return
@@ -129,7 +132,7 @@ class CellLog:
 
 @cache
 def start() -> CellLog | None:
-    """Return this kernel's cell log, creating it on the first call; None outside a Jupyter kernel."""
+    """Return this kernel's cell log, started by the first call; None if there is no kernel's output to follow."""
     shell = get_ipython()
     if getattr(shell, "kernel", None) is None:
         return None

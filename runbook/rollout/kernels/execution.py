@@ -78,7 +78,7 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
         super().notebook_complete(**options)
 
     def save(self, **options: Any) -> None:
-        """Write the notebook in its current state. Raises RecordError if the file exists and another run wrote it."""
+        """Write the notebook, unless `_holding` is set. Raises RecordError if another run has written the file."""
         if self._holding:
             return
         self.last_save_time = self.now()
@@ -149,7 +149,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
             return cast(NotebookNode, super().execute(**options))
 
     def papermill_execute_cells(self) -> None:
-        """Run the cells until one fails.
+        """Run the cells until one fails, and store in the notebook why it stopped.
 
         An exception in the code of a cell is shown in the notebook; other errors, such as a timeout or a dead kernel,
         are raised.
@@ -210,7 +210,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
             raise DeadKernelError("silent")  # the only error upon which nbclient stops waiting for the cell
 
     def process_message(self, msg: dict[str, Any], cell: NotebookNode, cell_index: int) -> NotebookNode | None:
-        """Add a message of the kernel to the cell. Output beyond `LARGEST_OUTPUT` is counted, not kept."""
+        """Beat the pulse, and add a kernel's message to the cell. Output beyond `LARGEST_OUTPUT` is only counted."""
         if msg["msg_type"] in OUTPUT:
             self._pulse.beat()
             content = msg["content"]
@@ -235,6 +235,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 journal.append({"event": "output_cut", "messages": messages, "characters": cut})
 
     def _describe_kernel_exit(self) -> str:
+        """Return the exit status or the signal that ended the kernel, and its last lines of stderr."""
         status = self.km.provisioner.process.returncode
         end = f"ended with exit status {status}"
         if status < 0:

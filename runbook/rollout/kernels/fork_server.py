@@ -245,14 +245,16 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
         importlib.import_module(name)
     for name in (*ON_USE, *LIBRARIES, *preloaded[:1]):  # the first kernel would import them a second time
         _preload_module(name)
-    later = list(preloaded[1:])  # imported while no kernel is requested
+    to_preload = list(preloaded[1:])  # imported while no kernel is requested
     with _watch_child_exits() as ended:
         while True:
-            ready, _, _ = select.select([control, ended], [], [], 0 if later else None)
+            ready, _, _ = select.select([control, ended], [], [], 0 if to_preload else None)
             if ended in ready:
                 os.read(ended, 4096)
                 _reap_kernels(running)
-            if control in ready and not (running and later):  # a kernel for a later chapter can wait for the imports
+            if control in ready and not (
+                running and to_preload
+            ):  # a kernel for a later chapter can wait for the imports
                 message, descriptors, _, _ = socket.recv_fds(control, 1, 3)
                 if not message:
                     return None
@@ -263,11 +265,11 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
                     return request
                 running[pid] = request.connection
                 if message == LAST:
-                    later.clear()
+                    to_preload.clear()
                 for stream in streams:
                     os.close(stream)
-            elif later:
-                _preload_module(later.pop(0))
+            elif to_preload:
+                _preload_module(to_preload.pop(0))
 
 
 def _preload_module(name: str) -> None:
@@ -312,6 +314,7 @@ def run_kernel(request: Request) -> None:
 
 
 def _serve_kernels(control: socket.socket) -> None:
+    """Serve requests on `control` until the rollout ends. In each forked child, run the kernel instead."""
     with control:
         request = serve(control)
     if request is not None:
@@ -325,7 +328,7 @@ def prepare() -> socket.socket:
 
 
 def main() -> None:
-    """Run the server on the socket whose descriptor is the first argument. The others name what to preload."""
+    """Run the server on the socket in `argv[1]`, preloading the other arguments. Forked children run a kernel."""
     inherited: list[str] = []
     atexit.register(_spare_modules, inherited)  # the first handler runs last
     gc.disable()  # imports leave next to no garbage

@@ -48,7 +48,7 @@ class ForkedProvisioner(WaitingProvisioner):
     server = Instance(ForkServer, allow_none=True)
 
     async def launch_kernel(self, cmd: list[str], **options: Any) -> Any:
-        """Start the kernel, and return how to connect to it."""
+        """Fork the kernel, or else start a new process. Store that process, and return the connection info."""
         process = self._try_to_fork(cmd, **options)
         if process is None:
             return await super().launch_kernel(cmd, **options)

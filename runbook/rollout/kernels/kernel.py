@@ -70,6 +70,7 @@ class NotebookKernel:
             provisioner.signal_group(signal.SIGKILL)
 
     def _find_provisioner(self) -> WaitingProvisioner | None:
+        """Return the kernel's provisioner; None if it is not the runbook's, or the start is pending or has failed."""
         if not self._started.done() or self._started.exception() is not None:
             return None
         provisioner = self._started.result().provisioner
@@ -105,6 +106,7 @@ class NotebookKernel:
         return manager
 
     def _shut_down_kernel(self) -> None:
+        """Kill the kernel if it still runs, and free its sockets and its connection file."""
         manager = self._started.result()
         if run_sync(manager.is_alive)():
             run_sync(manager.shutdown_kernel)(now=True)

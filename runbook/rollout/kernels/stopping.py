@@ -51,7 +51,7 @@ def load_ipython_extension(_: object) -> None:
 
 
 def watch_parent(pid: int) -> None:
-    """Exit when this parent process has ended, unless a chapter must stop first."""
+    """Start a thread that exits this process once its parent `pid` has ended and no `StopGuard` is active."""
     global _parent
     _parent = pid
 
@@ -131,7 +131,7 @@ class StopGuard:
                 signal.signal(number, handler)
 
     def _handle_stop_signal(self, number: int, frame: FrameType | None) -> None:
-        """Store the reason for the stop. Raise KeyboardInterrupt in the running cell if that is safe now."""
+        """Store the reason to stop. In a cell, also request a safe point, and raise KeyboardInterrupt if at one."""
         if not self.reason:
             self.is_shutdown = number == SHUTDOWN
             self.reason = f"interrupted by {_CAUSES.get(number) or signal.Signals(number).name}"
@@ -149,7 +149,7 @@ class StopGuard:
         return any(caller.f_globals is namespace for caller, _ in traceback.walk_stack(frame))
 
     def _stop_on_request(self) -> None:
-        """Wait for a stop request. Then signal the main thread until the chapter has closed, and exit the process."""
+        """Wait for a stop request; then schedule `close`, keep interrupting until `release` or `TIMEOUT`, and exit."""
         while not self.reason:
             if self._released.wait(_INTERVAL) and not self.reason:
                 return

@@ -109,7 +109,7 @@ class EnsembleLock:
             return False
 
     def take(self) -> str | None:
-        """Take the lock. Return None, or the reason why no ensemble is available to hold it.
+        """Release any earlier session, and take the lock. Return None, or why no ensemble is available to hold it.
 
         Raises LockHeld if another rollout holds the lock, and LockUnavailable if ZooKeeper answers but refuses the
         znode, if SSH forbids the tunnel to it, or if it is out of reach and not known to be down.
@@ -129,12 +129,12 @@ class EnsembleLock:
             answers = _ask_members(self._site, errors)
             if sum(answer.is_new for answer in answers.values()) == len(self._site.having("zookeeper")):
                 return NOT_SET_UP
-            doubts = _find_possible_servers(self._site, errors, answers)
-            if not doubts:
+            possible_servers = _find_possible_servers(self._site, errors, answers)
+            if not possible_servers:
                 return reason
-            if None not in errors.values() and doubts[0].presence is Presence.UNKNOWN:
+            if None not in errors.values() and possible_servers[0].presence is Presence.UNKNOWN:
                 break  # neither the ports nor the hosts answer
-        raise self._build_unreachable_error(str(reason), doubts)
+        raise self._build_unreachable_error(str(reason), possible_servers)
 
     def release(self) -> None:
         """Release the lock by ending the ZooKeeper session. A second call does nothing."""
@@ -199,7 +199,10 @@ class EnsembleLock:
             self.valid = False
 
     def _wait_for_lock(self, client: KazooClient, path: str) -> str:
-        """Take a lock, and return our znode. If its holder may have been killed, wait for the end of its session."""
+        """Remove stale znodes, take the lock at `path` (stored as `_path`), and return our znode.
+
+        Waits for the session of a holder that may have been killed. Calls `release` and raises LockHeld on a timeout.
+        """
         self._path = path
         self._remove_stale_znodes(client)
         patience, holder = PATIENCE, self._read_holder(client)
@@ -252,7 +255,7 @@ class EnsembleLock:
         return contenders
 
     def _build_refusal_error(self, client: KazooClient, error: KazooException) -> LockUnavailable:
-        """Return the error for a znode that ZooKeeper refuses, including the ACL that denies access."""
+        """Return the error for a znode that ZooKeeper refuses. If access is denied, read the ACL, and quote it."""
         message = f"{self._place}: the lock cannot be taken: {type(error).__name__} {error}".rstrip()
         if not isinstance(error, NoAuthError):
             return LockUnavailable(message, "read the log of ZooKeeper (section 1.2)")
@@ -278,7 +281,7 @@ def znode(site: Site, name: str) -> str:
 
 
 def new_client(site: Site, session: float, first: Collection[str] = ()) -> KazooClient:
-    """Return a client, not started, with the site's credentials.
+    """Make the site's SSH routes the active ones, and return a client with its credentials, not yet started.
 
     `session` is the session timeout in seconds. The members in `first` (`host:port`) are tried before the others.
     """

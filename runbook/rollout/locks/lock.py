@@ -91,7 +91,7 @@ class SiteLock:
         return reason is None
 
     def check(self) -> None:
-        """Make sure, before a change, that no one else has the lock. Any thread may call this.
+        """Before a change, check that the lock in ZooKeeper is still held, unless a retry is pending. Thread-safe.
 
         A lost lock is taken again. If the ensemble does not answer, the next attempt is `SESSION` seconds later: each
         takes seconds, and the change may be the repair. Raises LockHeld and LockUnavailable.

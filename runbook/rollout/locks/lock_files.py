@@ -74,7 +74,7 @@ class LockFiles:
             ) from error
 
     def release(self) -> None:
-        """Unlock the files. A second call does nothing."""
+        """Empty and unlock the files that this object has locked. A second call does nothing."""
         self._by_name.release()
         for file in reversed(self._files):
             if file.is_locked:
@@ -97,16 +97,16 @@ class LockFiles:
 
 
 def lock_files(site: Site) -> tuple[Path, ...]:
-    """Return the paths of a site's lock files, in the order in which they are taken.
+    """Return the paths of a site's lock files in locking order. Resolves host names, and creates the directory.
 
     A host given by name has one file for the name and one for each IP address of that name, so that it shares a lock
     file with a parameter file that gives the address.
     """
-    named = addresses(site)
-    hosts = sorted({host for host, _ in named})
-    numbers = dict(zip(hosts, run_concurrently(_resolve_addresses, hosts, name="resolve"), strict=True))
-    numbered = {(number, port) for host, port in named for number in numbers[host]}
-    return tuple(lock_file(_ensure_lock_directory(), host, port) for host, port in sorted(named | numbered))
+    declared = addresses(site)
+    hosts = sorted({host for host, _ in declared})
+    ips_by_host = dict(zip(hosts, run_concurrently(_resolve_addresses, hosts, name="resolve"), strict=True))
+    resolved = {(number, port) for host, port in declared for number in ips_by_host[host]}
+    return tuple(lock_file(_ensure_lock_directory(), host, port) for host, port in sorted(declared | resolved))
 
 
 def holder_of(site: Site) -> Holder | None:
@@ -136,6 +136,7 @@ def addresses(site: Site) -> set[tuple[str, int]]:
 
 
 def _normalize_address(address: str) -> str:
+    """Return an IP address in its standard form, or a host name in lower case without a final dot."""
     try:
         return str(ipaddress.ip_address(address))
     except ValueError:

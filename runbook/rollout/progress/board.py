@@ -49,7 +49,10 @@ class Board:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def entry(self, entry: Entry) -> None:
-        """Update the table, and print the lines of the entry above the table."""
+        """Update the rows of chapters and hosts from a journal entry, and pass the entry to `order` for printing.
+
+        Its lines, if it has any, appear above the table: at once, or when the chapters that started earlier have ended.
+        """
         with self._lock:
             chapter = next((row for row in reversed(self._chapters) if row.number == entry.get("chapter")), None)
             match entry["event"]:
@@ -73,7 +76,7 @@ class Board:
         self.order.add(entry, self._print_entry)
 
     def _clear_hosts(self, entry: Entry) -> None:
-        """Remove the rows of the hosts, except those that show another chapter than that of `entry`."""
+        """Remove the host rows that belong to the chapter of `entry`, or to no chapter."""
         own = (None, entry.get("chapter"))
         self._hosts = {name: event for name, event in self._hosts.items() if event.get("chapter") not in own}
 
@@ -82,6 +85,7 @@ class Board:
             self.console.print(line, soft_wrap=True)
 
     def progress(self, event: dict[str, Any]) -> None:
+        """Store `event` as the row of its host. An event with `stage` first removes the rows of all hosts."""
         with self._lock:
             if event.get("stage"):
                 self._hosts.clear()

@@ -56,6 +56,7 @@ class Channel:
         self._socket.close()
 
     def _send_datagram(self, datagram: bytes) -> None:
+        """Send a datagram to the rollout; drop it if there is none, or its queue is full."""
         if self._address is None:
             return
         # a slow or missing display must not delay or fail the work
@@ -114,7 +115,7 @@ class ProgressServer:
         self._directory.cleanup()
 
     def pulse_of(self, chapter: str) -> Pulse:
-        """Return a pulse that beats only with the events of the chapter with this number."""
+        """Return the pulse that only events of the chapter with this number beat. The first call creates it."""
         return self._pulses.setdefault(chapter, Pulse())
 
     def _beat_chapter_pulse(self, event: dict[str, Any]) -> None:

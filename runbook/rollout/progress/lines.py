@@ -32,6 +32,7 @@ class UrgentLines:
         self._waiting: list[Entry] = []
 
     def __call__(self, entry: Entry) -> Iterator[Text]:
+        """Yield an `at_once` note now. Store other notes, except details, and yield them at the next `PAUSED`."""
         if entry["event"] == PAUSED:
             while self._waiting:
                 yield from verbose_lines(self._waiting.pop(0))
@@ -51,6 +52,7 @@ class BriefLines:
         self._urgent = UrgentLines()
 
     def __call__(self, entry: Entry) -> Iterator[Text]:
+        """Yield the lines that are due. Changes are held until a section's end, a pause, or `HELD` seconds."""
         event = entry["event"]
         if event == "step" and entry["status"] == Status.CHANGED:
             self._hold_step(entry)
@@ -176,6 +178,7 @@ class InOrder:
         self._show_due_entries()
 
     def _show_due_entries(self) -> None:
+        """Show and remove the held entries, chapter by chapter, up to and including the first that still runs."""
         for number, held in self._held.items():
             while held:
                 held.pop(0)()

@@ -39,7 +39,7 @@ class PlainProgress:
         )
 
     def entry(self, entry: Entry) -> None:
-        """Print the lines of an entry when its chapter has its turn."""
+        """Track the running section for reminders. Print the entry's lines now, or once earlier chapters have ended."""
         with self._lock:
             self._track_entry(entry)
         self._order.add(entry, self._print_entry)

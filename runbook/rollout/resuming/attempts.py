@@ -52,7 +52,7 @@ class Resumption:
 
     @classmethod
     def of(cls, directory: Path, site_file: Path, notebooks: Path, *, accept_changes: bool = False) -> Self:
-        """Return the earlier attempts of the record in `directory`.
+        """Return the earlier attempts of the record in `directory`. Asks the ZooKeeper hosts for their boot times.
 
         Raises ParameterError if a parameter file, a notebook or the route to a host changed since, unless
         `accept_changes` is set, and RecordError if the record cannot be continued (`closing.resumable`).
@@ -62,13 +62,13 @@ class Resumption:
         site = Site.load(site_file) if site_file.is_file() else None  # otherwise it is reported as a missing source
         known = (*notebooks_in(notebooks), *operations_in(notebooks))
         paths = sources(site_file, known, history.arguments, site.app_paths if site else ())
-        further = {}
+        further_paths = {}
         if site and history.inputs.get("route_hashes"):
-            further = further_sources(site, [notebook for notebook in known if notebook.path.name in recorded])
-        paths |= further
+            further_paths = further_sources(site, [notebook for notebook in known if notebook.path.name in recorded])
+        paths |= further_paths
         present = hashes_in_effect(paths)
         # A glob or a directory may have more files now.
-        compared = {name: None for name in present if name.startswith(APP_FILE) or name in further} | recorded
+        compared = {name: None for name in present if name.startswith(APP_FILE) or name in further_paths} | recorded
         changed = tuple(name for name, digest in compared.items() if present.get(name) != digest)
         if changed and not accept_changes:
             hint = "restore the file, or add --accept-changes to continue with it; all sections then run again"
@@ -139,7 +139,7 @@ class Resumption:
         return self.attempt if self.notes else self.history.valid_from
 
     def _is_kept(self, section: SectionHistory) -> bool:
-        """Return whether a section need not run again. Steps of hosts that are not selected would only be skipped."""
+        """Return whether a section need not run again: it passed in a valid attempt, omitting no selected work."""
         if section.attempt < self._valid_from or not section.ended_well:
             return False
         hosts = scope_of(self.history).hosts
@@ -238,5 +238,7 @@ def _narrow_bound(chapter: str, bound: str, history: History, end: int) -> str:
 
     The bound lies in the selected chapter at index `end`; before format 4, in the chapter of its first number.
     """
-    own = _list_selected_chapters(history)[end] if history.inputs.get("selection") else bound.partition(".")[0]
-    return bound if bound and own.lstrip("0") == chapter.lstrip("0") else chapter
+    bound_chapter = (
+        _list_selected_chapters(history)[end] if history.inputs.get("selection") else bound.partition(".")[0]
+    )
+    return bound if bound and bound_chapter.lstrip("0") == chapter.lstrip("0") else chapter

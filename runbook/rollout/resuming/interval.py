@@ -38,7 +38,10 @@ class Span:
         return (self.start is None or position >= self.start) and (self.end is None or position <= self.end)
 
     def _locate_section(self, section: str, previous: float) -> float:
-        """Return a section's next index after `previous`, else its last (a loop); if unlisted, the next gap (x.5)."""
+        """Return the position of `section` in `order`: its first index after `previous`, or else its last (a loop).
+
+        An unlisted section gets the index of a neighbour with the same digits, or else the gap after `previous` (x.5).
+        """
         same = [position for position, number in enumerate(self.order) if number == section]
         if same:
             return next((position for position in same if position > previous), same[-1])
@@ -79,21 +82,23 @@ def _resolve_bound(outline: Outline, option: str, bound: str) -> Sequence[tuple[
 
     If sections of several chapters match, as for 2.2, those of the chapter with the bound's first number count.
     """
-    named, chapters = parts(bound), list(outline)
-    own = [index for index, chapter in enumerate(chapters) if parts(chapter) == named[:1]]
-    if len(named) == 1 and own:
-        return [(own[0], None)]
+    bound_parts, chapters = parts(bound), list(outline)
+    named_chapters = [index for index, chapter in enumerate(chapters) if parts(chapter) == bound_parts[:1]]
+    if len(bound_parts) == 1 and named_chapters:
+        return [(named_chapters[0], None)]
     places = [
         (index, position)
         for index, chapter in enumerate(chapters)
         for position, section in enumerate(outline[chapter])
-        if len(named) > 1 and parts(section)[: len(named)] == named
+        if len(bound_parts) > 1 and parts(section)[: len(bound_parts)] == bound_parts
     ]
     if places:
-        return [place for place in places if place[0] in own] or places
-    sections = dict.fromkeys(section.partition(" ")[0] for index in own for section in outline[chapters[index]])
-    hint = f"chapter {named[0]} runs {', '.join(sections)}" if sections else f"available: {', '.join(chapters)}"
+        return [place for place in places if place[0] in named_chapters] or places
+    sections = dict.fromkeys(
+        section.partition(" ")[0] for index in named_chapters for section in outline[chapters[index]]
+    )
+    hint = f"chapter {bound_parts[0]} runs {', '.join(sections)}" if sections else f"available: {', '.join(chapters)}"
     message = f"there is no section {bound}"
-    if len(named) == 1:
+    if len(bound_parts) == 1:
         message = f"no chapter from {bound} to the last" if option == "from" else f"there is no chapter {bound}"
     raise ParameterError.of(COMMAND_LINE, f"--{option}", message, hint)

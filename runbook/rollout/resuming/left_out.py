@@ -20,7 +20,7 @@ _BEFORE_MARATHON = ("0", "1", "2", "3")
 
 
 def note_left_out(site: Site, recording: Recording) -> list[str]:
-    """Add the lines of `apps_left_out` to the record of a rollout that has run its chapters, and return them."""
+    """Record a note for each chapter's own apps that the rollout did not reach, and return those lines."""
     if not own_apps(site):  # saves reading the journal
         return []
     history = record.history_of(recording.directory)
