@@ -144,7 +144,9 @@ def _detect_other_notation(text: str, hint: str) -> NotLocal | None:
 
 
 def _detect_variable(text: str, path: Path) -> NotLocal | None:
-    """Return an error if the text has an unexpanded variable, unless it spells out an existing path; else None."""
+    """Return an error if the text has an unexpanded variable, else None. A variable after the start of the text is
+    accepted if a file of that literal name exists.
+    """
     if not _VARIABLE.search(text):
         return None
     innermost = next((place for place in (path, *path.parents) if _VARIABLE.search(place.name)), path)
@@ -155,7 +157,7 @@ def _detect_variable(text: str, path: Path) -> NotLocal | None:
 
 
 def upwards(name: str | Path) -> Path:
-    """Find a default such as `outputs`: here, or in a parent up to the top of the working directory.
+    """Return the path of a default such as `outputs`: here, or in a parent up to the top of the working directory.
 
     Outside a working directory no parent is searched. In parents, what belongs to another user is left out.
     Returns `name` unchanged if it is here, or nowhere.

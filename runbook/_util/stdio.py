@@ -41,6 +41,7 @@ class _Output(io.TextIOWrapper):
 
 @contextlib.contextmanager
 def _translate_write_errors() -> Iterator[None]:
+    """Raise an OSError of the `with` block as OutputFailed, except that of a closed pipe."""
     try:
         yield
     except OSError as error:

@@ -117,13 +117,14 @@ class Commands(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Suggest a command for a mistyped one. click looks only among the commands that are loaded."""
+        """Return the command as click does, but suggest one for a typo: click looks only among those loaded."""
         known = self.list_commands(ctx)
         if args[0] not in known and not ctx.resilient_parsing and (similar := get_close_matches(args[0], known, n=1)):
             ctx.fail(f"No such command {args[0]!r}. Did you mean {similar[0]!r}?")
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the commands by task, and then the visible plugins, which are imported for their summaries."""
         plugins = {}
         for name in self.list_commands(ctx):
             if name not in overview.LISTED and (command := self.get_command(ctx, name)) and not command.hidden:

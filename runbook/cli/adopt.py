@@ -172,7 +172,7 @@ def _plan_schema_file(output: Path) -> dict[Path, str]:
 
 
 def _build_closing_lines(adoption: Adoption, output: Path, command: str) -> list[Line]:
-    """Return the last lines to print: which files were written, and the next command."""
+    """Return the last lines to print: the files written, a warning to copy a backup key, and the next command."""
     from runbook.workspace import private
 
     lines = [Line(f"The comments in {output} have every service and finding in full.")]
@@ -185,6 +185,7 @@ def _build_closing_lines(adoption: Adoption, output: Path, command: str) -> list
 
 
 def _ask_secret(parameter: str) -> str:
+    """Ask for a secret on the terminal and return it; empty if it is skipped or there is no terminal."""
     if not sys.stdin.isatty():
         return ""
     question = f"Secret for {parameter} (hidden; Enter skips it)"

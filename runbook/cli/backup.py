@@ -108,7 +108,7 @@ def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options:
 
 @contextmanager
 def _report_as_options(ctx: click.Context) -> Iterator[None]:
-    """Report the problems of a notebook's parameters under the names that they have on the command line."""
+    """Raise a ParameterError of the block again, with the notebook's parameters renamed to the command's options."""
     from runbook.site.arguments import NOTEBOOK
 
     names = {item.name: flag_of(item) for item in ctx.command.params}
@@ -128,6 +128,7 @@ class _BackupCommands(click.Group):
     """A group in which the name of the command `make` may be left out."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments, with `make` put first if they name no command. Refuse a word that is no file."""
         is_named = not args or args[0] in (*self.commands, *ctx.help_option_names)
         if is_named:
             return super().parse_args(ctx, args)

@@ -34,7 +34,7 @@ def state_of(item: Backup) -> str:
 
 
 def _describe_proofs(item: Backup) -> str:
-    """Return the results of the proofs, each with its parts: `proved 2016-05-01: database, znodes`."""
+    """Return the results of the proofs (restore tests), each with its parts: `proved 2016-05-01: database, znodes`."""
     from runbook.store.proofs import proofs_of
 
     parts: dict[str, list[str]] = {}
@@ -61,6 +61,7 @@ def _list_whole_parts(item: Backup) -> list[str]:
 
 
 def print_parts(item: Backup) -> None:
+    """Print, indented, a backup's whole parts, what the others lack, and the results of its restore tests."""
     if whole := _list_whole_parts(item):
         echo(f"  whole: {', '.join(whole)}")
     for part, shortcoming in item.manifest.shortcomings.items():

@@ -160,7 +160,7 @@ def backup_prune(
 
 
 def _read_volatile() -> dict[str, Sequence[str]]:
-    """Return `backups.volatile` under the name of the site, if one is named."""
+    """Return `{site name: backups.volatile}` if the command was given a parameter file; otherwise nothing."""
     if site := named_site():
         return {site.name: site.backups.volatile}
     return {}
@@ -253,7 +253,7 @@ def _print_pruning(pruning: _Pruning, rules: str, keep: datetime | None) -> None
 
 
 def _print_retention(item: Backup, retention: Retention, *, is_removed: bool) -> None:
-    """Print why an old backup stays, or all that is lost with it."""
+    """Print on standard error why a backup is protected, or else which undo and last copies are lost with it."""
     if item.id in retention.protected:
         echo(f"{item.id} is kept: {retention.protected[item.id]}", err=True)
         return

@@ -27,10 +27,11 @@ signers_option = click.option(
 
 
 def _parse_part_size(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
+    """Return the bytes of a size such as `4.7GB`; None without one. Raises BadParameter, also below 100 kB."""
     if text is None:
         return None
-    given = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([kmg]i?)b?", text.lower())
-    if not given or (count := int(float(given[1]) * _UNITS[given[2]])) < _SMALLEST_PART:
+    match = re.fullmatch(r"(\d{1,9}(?:\.\d+)?) ?([kmg]i?)b?", text.lower())
+    if not match or (count := int(float(match[1]) * _UNITS[match[2]])) < _SMALLEST_PART:
         raise click.BadParameter(f"{text!r} is not a size of at least 100kB, such as 700MB, 4.7GB or 2GiB")
     return count
 
@@ -41,7 +42,7 @@ def _print_note(text: str) -> None:
 
 
 def _find_backup(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
-    """Return the named backup, or the last with software. In that case, print which were passed over."""
+    """Return the named backup, or else the newest with software; then print which newer ones were passed over."""
     from runbook.store import Identities, Store
 
     store = Store.open(directory, Identities.of(identities))

@@ -57,8 +57,8 @@ def _describe_parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> It
             note = f"[default: {str(default).lower() if isinstance(default, bool) else default}]"
         else:
             note = "[required]" if field.is_required() else ""
-        named = [item.text for item in field.metadata if isinstance(item, Metavar)]
-        metavar = named[-1] if named else _format_metavar(field.annotation)
+        metavars = [item.text for item in field.metadata if isinstance(item, Metavar)]
+        metavar = metavars[-1] if metavars else _format_metavar(field.annotation)
         yield (
             _clean_text(f"-p {name}={metavar}"),
             f"{_clean_text(field.description or '')}  {_clean_text(note)}".strip(),
@@ -66,6 +66,7 @@ def _describe_parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> It
 
 
 def _format_metavar(annotation: Any) -> str:
+    """Return the placeholder that the help shows for a value of this type, such as `INTEGER` or `a|b`."""
     origin, parts = get_origin(annotation), get_args(annotation)
     if origin is Literal:
         return "|".join(map(str, parts))

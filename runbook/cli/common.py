@@ -82,7 +82,7 @@ def print_lines(lines: Iterable[Line]) -> None:
 
 
 def print_briefing(directory: Path, history: History, *, verbose: bool = False) -> None:
-    """Print the briefing on the record in `directory`."""
+    """Print the summary with which a run ends, for the record in `directory`."""
     from runbook.records.briefing.shown import ShownRecord
     from runbook.records.briefing.whole import briefing
 

@@ -34,6 +34,7 @@ def records(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[
 
 
 def _is_page(notebook: Path) -> bool:
+    """Return whether a notebook is tagged `stays-open`, as the board and the console are; False if unreadable."""
     try:
         return b'"stays-open"' in notebook.read_bytes()
     except OSError:  # a traceback would land in the command line

@@ -234,8 +234,8 @@ def _run_fleet(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> 
         access["store"] = os.path.abspath(os.path.expanduser(access["store"]))
     skip = given.get("skip", ())
     if "resume" in given:
-        if fixed := _format_option_names(ctx, [name for name in given if name not in RESUMING]):
-            raise click.UsageError(f"--resume continues with the options of the run: remove {fixed}")
+        if refused_options := _format_option_names(ctx, [name for name in given if name not in RESUMING]):
+            raise click.UsageError(f"--resume continues with the options of the run: remove {refused_options}")
         earlier = FleetRun.find_fitting(given["resume"], outputs, lambda other: other.command == ctx.command.name)
         if (command := earlier.history().order.command) != ctx.command.name:
             raise click.UsageError(f"{earlier.directory} is a run of `runbook fleet {command}`: use that command")
@@ -303,6 +303,7 @@ def _print_run(history: FleetHistory, directory: Path, *, as_json: bool) -> None
 
 
 def _require_extra() -> None:
+    """Import Dask without the operator's settings. Raises RunbookError if the extra `fleet` is not installed."""
     if missing := [name for name in ("distributed", "fsspec") if importlib.util.find_spec(name) is None]:
         raise RunbookError(f"a fleet needs the extra `fleet`: {missing[0]} is not installed", install_hint(*missing))
     from runbook.fleet.dask_import import import_dask

@@ -88,7 +88,7 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
 def parameters_of(
     invocation: Invocation, name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]
 ) -> dict[str, Any]:
-    """Return the `validated_parameters` of a command.
+    """Return the values of the `-p` texts of a command, validated against the site unless `--plan` is given.
 
     With a plan they can only repeat its own, and are not tried on the site: that would choose the backup `last` again.
     """

@@ -25,6 +25,7 @@ class PathType(click.Path):
         return super().convert(value, param, ctx)
 
     def _parse_path(self, text: str) -> Path:
+        """Return the path with `~` expanded. Raises BadParameter if it is not local, or a literal `~…` exists."""
         if text.startswith("~") and os.path.lexists(text):
             raise click.BadParameter(f"{text!r} is ambiguous\n  hint: write the full path. {where_written(Path(text))}")
         path = _validate_local_path(text, self._hint)

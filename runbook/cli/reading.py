@@ -167,7 +167,9 @@ def _list_changes(
 
 
 def _print_list(rows: Sequence[RecordRow]) -> None:
-    """Print the columns that fit. Rich is slow with many rows, so it gets only a table that must be wrapped."""
+    """Print the records as a table, without the last columns if they do not fit. Rich is slow with many rows, so it
+    gets only a table that must be wrapped.
+    """
     console = table_console()
     cells = [[*map(_format_cell, _list_cells(row))] for row in rows]
     is_plain = all(text.isprintable() for row in cells for text in row)
@@ -197,6 +199,7 @@ def _align_columns(rows: Sequence[Sequence[str]], width: int) -> list[str] | Non
 
 
 def _list_cells(row: RecordRow) -> tuple[object, ...]:
+    """Return a record's values in the order of `HEADINGS`; for an unreadable one, only its name and problem."""
     if row.problem:
         return row.record, "", row.problem
     outcome = row.outcome_text if row.closed else "(not closed)"

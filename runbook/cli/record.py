@@ -66,29 +66,29 @@ def record_verify(
     allowed = AllowedSigners.load(signers) if signers else None
     path = record_path(str(path)) if path else upwards("outputs")
     close_dead(path)
-    several = records.all_of(path)
-    if any((directory / "fleet.json").exists() for directory in (path, *several)):
+    record_directories = records.all_of(path)
+    if any((directory / "fleet.json").exists() for directory in (path, *record_directories)):
         raise click.UsageError(f"{path}: fleet runs are verified by `runbook fleet show RUN`")
     if (path / "sites").is_dir():
         echo(f"not verified here: the records of fleet runs; name {path / 'sites' / 'SITE'} for those", err=True)
     # A parsed journal is thousands of objects without cycles: a search for garbage need not visit them.
     ctx.call_on_close(functools.partial(gc.set_threshold, *gc.get_threshold()))
     gc.set_threshold(100_000)
-    chain = chain_in(path) if several else None
-    results = [verify(path)] if records.is_record(path) or not several else []
-    results += [verify(directory, chain) for directory in several]
+    chain = chain_in(path) if record_directories else None
+    results = [verify(path)] if records.is_record(path) or not record_directories else []
+    results += [verify(directory, chain) for directory in record_directories]
     good = all(result.ok for result in results)
     rows = []
     for result in results:
-        counts, lines = signatures.describe(result, allowed, authorities)
-        good = good and (counts or not result.closed or not require_signature)
+        is_signed, lines = signatures.describe(result, allowed, authorities)
+        good = good and (is_signed or not result.closed or not require_signature)
         if as_json:
-            rows.append(_build_verification_data(result, counts, lines))
+            rows.append(_build_verification_data(result, is_signed, lines))
         else:
-            _print_verification(result, counts, lines)
+            _print_verification(result, is_signed, lines)
     anchored = None
     if anchors is not None:
-        audit = _audit_anchors(anchors, path if several else records.parent_of(path))
+        audit = _audit_anchors(anchors, path if record_directories else records.parent_of(path))
         good = good and audit.ok
         anchored = {"ok": audit.ok, "notes": list(audit.lines())}
         if not as_json:
@@ -99,6 +99,7 @@ def record_verify(
 
 
 def _print_verification(result: Verification, is_signed: bool, signatures: Sequence[str]) -> None:
+    """Print a record's verdict, then its faults, signatures and notes, and how to close an interrupted one."""
     state = f", {'signed' if is_signed else 'unsigned'}" if result.ok and result.closed else ""
     echo(f"{result.directory}: {result.verdict}{state}")
     for line in (*result.faults, *result.unverified, *signatures, *result.notes):
@@ -121,7 +122,7 @@ def _build_verification_data(result: Verification, is_signed: bool, signatures: 
 
 
 def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
-    """Compare records with the anchors of a site."""
+    """Read the digests that rollouts left on the site's hosts (anchors), and return their comparison with `outputs`."""
     from runbook.rollout.anchors import AnchorAudit
     from runbook.site import Site
 

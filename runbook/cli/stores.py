@@ -58,7 +58,7 @@ def open_store(directory: Path, identities: Sequence[Path] = ()) -> Store:
 
 
 def backups_in(store: Store) -> tuple[list[Backup], dict[str, BackupError]]:
-    """Return `store.backups()`: with a `named_site`, only its own."""
+    """Return a store's readable backups, and the error of each other one by name; with a `named_site`, only its own."""
     from runbook.store.layout import BACKUP_NAME
 
     readable, damaged = store.backups()

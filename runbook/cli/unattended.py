@@ -89,7 +89,9 @@ def missed_backup(site: Site, now: datetime) -> str:
 
 
 def _run_command(command: Sequence[str]) -> tuple[int, str]:
-    """Run a command with its output passed on. Return its exit status, and the failure if no record has reported it."""
+    """Run a command with its output passed on. Return its exit status, and the failure if no record has reported it.
+    From then on, this process ignores SIGTERM.
+    """
     words = list(command)
     if words[0] == "runbook":
         words[:1] = _RUNBOOK
@@ -116,6 +118,7 @@ def _run_command(command: Sequence[str]) -> tuple[int, str]:
 
 
 def _has_one_output() -> bool:
+    """Return whether standard output and standard error are the same open file."""
     try:
         return os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
     except OSError:

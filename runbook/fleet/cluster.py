@@ -259,6 +259,7 @@ def serve_worker(
 
 @contextmanager
 def _explain_start_errors(address: str) -> Iterator[None]:
+    """Raise an OSError or RuntimeError of the `with` block as a RunbookError that names the address."""
     try:
         yield
     except (OSError, RuntimeError) as error:  # Dask wraps the error of a start

@@ -48,16 +48,16 @@ def ways_on(history: FleetHistory, directory: Path) -> Iterator[WayOn]:
 def needed_budget(history: FleetHistory) -> int:
     """Return the lowest `--max-errors` with which all sites start if the errors stay; 0 if the present one does."""
     budget = history.budget
-    errors = done = needed = 0
+    errors = earlier_sites = needed = 0
     is_blocked = False
     if not any(state.is_new for state in history.included):
         return 0
     for wave in history.waves:
         if not all(state.is_done for state in wave):
-            is_blocked |= bool(budget.unhealthy(errors, done))
-            needed = max(needed, budget.needed(errors, done))
+            is_blocked |= bool(budget.unhealthy(errors, earlier_sites))
+            needed = max(needed, budget.needed(errors, earlier_sites))
         errors += sum(state.has_error for state in wave)
-        done += len(wave)
+        earlier_sites += len(wave)
     return max(needed, errors) if is_blocked or budget.exceeded(errors) else 0
 
 

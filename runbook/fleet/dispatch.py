@@ -108,12 +108,13 @@ class Dispatcher:
     # starting
 
     def _select_queue(self, state: SiteState) -> deque[SiteState]:
+        """Return the queue for a site's resource and, if it is bound to one, its station. Create it if missing."""
         bound = state.station or (state.site.plan.station if state.site.plan else "")
         is_question = self._history.order.command in QUESTIONS  # may be asked again anywhere
         return self._waiting.setdefault(Destination(state.site.worker, "" if is_question else bound), deque())
 
     def _may_start(self, state: SiteState) -> bool:
-        """Return whether a site may be sent. One that was lost counts as an error, but is sent to find out.
+        """Return whether a site may be sent: no signal came, and the errors are within the budget or it was lost.
 
         For a new site the errors of earlier attempts count too. Otherwise each resumption would reach further sites.
         """
@@ -223,6 +224,7 @@ class Dispatcher:
                 )
 
     def _store_running_chapter(self, event: tuple[float, list[str]]) -> None:
+        """Set `doing` of a running site to the chapter that its worker announces in this Dask event."""
         name, chapter = event[1]
         if name in self._sent:
             self._history.states[name].doing = chapter

@@ -19,7 +19,7 @@ _RANKS: Mapping[str, int] = {Severity.OK: 0, Severity.WARNING: 1, Severity.UNKNO
 
 
 def status(site: Site) -> SiteResult:
-    """Return what `runbook status` finds. Raises SecretError."""
+    """Query the cluster as `runbook status` does, and return the result for the site. Raises SecretError."""
     result = ClusterStatus.ask(site)
     ill = [part for part in result.parts if part.is_unwell]
     reason = (
@@ -34,7 +34,7 @@ def status(site: Site) -> SiteResult:
 
 
 def check(site: Site) -> SiteResult:
-    """Return what `runbook check` finds."""
+    """Check the site's files and hosts as `runbook check` does, and return the result with all findings."""
     result = preflight.run(site)
     found = [(problem.field, str(problem)) for problem in result.problems]
     for severity in (Severity.PROBLEM, Severity.WARNING):
@@ -61,7 +61,7 @@ def states(site: Site) -> dict[str, str]:
 
 
 def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tuple[str, ...]:
-    """Return a line for each part that stays worse than in the `states` of `before` for `SETTLING` seconds.
+    """Query the cluster for up to `SETTLING` seconds; return a line for each part that stays worse than `before`.
 
     So a member that was down already, or a chapter that was never rolled out, does not count; a further one does.
     `may_reduce` accepts a part that works with less than it should have: that is the purpose of a drain, for instance.

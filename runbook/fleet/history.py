@@ -51,6 +51,7 @@ class SiteState:
 
     @property
     def outcome(self) -> str:
+        """`left out`, or the outcome of the site's result; without a result, `running` or `not started`."""
         if self.is_left_out:
             return LEFT_OUT
         if self.result:
@@ -64,7 +65,7 @@ class SiteState:
 
     @property
     def is_new(self) -> bool:
-        """Whether starting the site would take the change to a further one. It then waits for the errors of others."""
+        """Whether the site has no result yet, or is requeued. It then starts only if the errors of others allow."""
         return self.result is None or self.is_requeued
 
     @property
@@ -222,7 +223,7 @@ class FleetHistory:
 
     @property
     def causes(self) -> dict[str, list[str]]:
-        """The sites that have each cause of drift, the most frequent cause first."""
+        """For each cause of drift, the names of the sites that have it; the most frequent cause first."""
         sites: dict[str, list[str]] = {}
         for name, state in self.states.items():
             for cause in state.result.causes if state.result else ():
@@ -231,7 +232,7 @@ class FleetHistory:
 
     @property
     def versions(self) -> dict[tuple[str, str], list[str]]:
-        """The sites that have each program and version."""
+        """For each pair of program and version, the names of the sites that have it."""
         sites: dict[tuple[str, str], list[str]] = {}
         for name, state in self.states.items():
             for program, versions in state.result.versions.items() if state.result else ():

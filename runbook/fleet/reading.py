@@ -64,7 +64,7 @@ class FleetRun:
         return record.parent_of(self.directory).parent
 
     def is_running(self) -> bool:
-        """Return whether a command is writing the record."""
+        """Return whether a command is writing the record. To find out, take its lock for a moment."""
         if not record.claim(self.directory):
             return True
         record.release(self.directory)

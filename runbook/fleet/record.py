@@ -52,7 +52,7 @@ class FleetRecord:
     def begin(
         cls, outputs: Path, name: str, order: FleetOrder, access: FleetAccess, waves: Sequence[Sequence[FleetSite]]
     ) -> Self:
-        """Create the record of a new run."""
+        """Create and lock the directory of a new run, write `run_opened` to its journal, and return the record."""
         directory = runs_in(outputs) / name
         with files.writing(directory):
             directory.mkdir(parents=True)
@@ -170,6 +170,7 @@ def summary(history: FleetHistory) -> dict[str, Any]:
 
 
 def _site_summary(state: SiteState) -> dict[str, Any]:
+    """Return a site's entry in `fleet.json`. If it was left out, its last result goes under `earlier`."""
     result = msgspec.to_builtins(state.result) if state.result else {}
     if result and state.is_left_out:
         result = {"earlier": result}

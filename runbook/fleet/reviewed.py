@@ -25,7 +25,9 @@ def as_rollout(opened: Entry) -> Entry:
 
 
 def concerns_plan(apply: FleetOrder, earlier: FleetOrder) -> bool:
-    """Whether `--plan last` stops at a run: at any plan, and at an apply of the same thing, which outdates its plan."""
+    """Return whether an earlier run is a plan, or an apply of the same operation, which outdates its plan. `--plan
+    last` selects the newest such run.
+    """
     return earlier.mode == "plan" or (earlier.mode == "apply" and earlier.operation == apply.operation)
 
 

@@ -125,6 +125,7 @@ def resume(
 
 
 def _build_nothing_to_resume_error(history: FleetHistory, left_out: Collection[str]) -> RecordError:
+    """Return the error for `--resume` of a run whose sites are all done, left out, or not covered by its plan."""
     cause, hint = f"its outcome is {history.outcome}", "start a new run"
     if left_out:
         cause, hint = f"all sites but {first(sorted(left_out), 5)} have ended without an error", "remove --skip"
@@ -152,7 +153,7 @@ def _open_store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
 
 def _load_sites(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -> sites.LoadedSites:
     """Validate the parameter files for this order, and return their sites. Raises ParameterError."""
-    chosen = sites.notebooks_of(order)
+    notebooks = sites.notebooks_of(order)
 
     def examine(site: Site) -> None:
         if access.scheduler:  # the arguments of an operation may name files that only the worker has
@@ -160,7 +161,7 @@ def _load_sites(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -
         if site.worker:  # from here, its addresses may lead to another cluster
             raise ParameterError([site.problem("worker", "only a worker reaches this site", "add --scheduler")])
         if "operation" in order.options:
-            chapters.validate_arguments(chosen[0], site, order.options_of(site.name).get("parameters", {}))
+            chapters.validate_arguments(notebooks[0], site, order.options_of(site.name).get("parameters", {}))
 
     return sites.load(sites.files_in(files), order, examine)
 
@@ -185,6 +186,7 @@ def _load_unchanged_sites(left: Sequence[FleetSite], history: FleetHistory, acce
 def _connect_to_scheduler(
     access: FleetAccess, store: RecordStore | None, run: str, directory: Path, outputs: Path
 ) -> Iterator[Client]:
+    """Write the run's marker file to the store, if there is one, and yield a client of the scheduler."""
     if store is not None:
         store.announce(run)
     with cluster.connected(access, directory, outputs) as client:

@@ -82,6 +82,7 @@ class SiteProcess:
         return SiteAnswer(begun=not is_question and (self._may_be_begun or self._record.exists()), error=mask(text))
 
     def _run_check_or_status(self) -> SiteAnswer:
+        """Run `check` or `status` on the site, and return its result. Neither leaves a record."""
         site = self._load_site()
         if self._job.order.command == "status":
             return SiteAnswer(result=health.status(site))
@@ -126,7 +127,7 @@ class SiteProcess:
             )
 
     def _register_job(self) -> bool:
-        """Log this job, find the site's record, and return whether no job with this or a higher number came before.
+        """Log this job, set `_record` and `_may_be_begun`, and return whether its number is the highest so far.
 
         This precedes every refusal: a job that was delayed must not run after "nothing was done" has been reported.
         """
@@ -154,6 +155,7 @@ class SiteProcess:
         return site
 
     def _start_rollout(self) -> None:
+        """Run the site's rollout in a new record. If it may change the cluster, read the cluster's health first."""
         site = self._load_site()
         before = health.states(site) if self._job.order.changes else {}
         options = self._job.order.options_of(self._job.site.name) | self._build_approval_options()
@@ -172,6 +174,7 @@ class SiteProcess:
         return _get_fleet_mark(history)["job"] < self._job.number and history.outcome in self._job.resumes
 
     def _resume_rollout(self) -> None:
+        """Check that the site's files are unchanged, and run the next attempt in its existing record."""
         self._load_site()
         history = record.history_of(self._record)
         request = start.request_to_resume(self._record, self._file, self._build_approval_options())
@@ -189,7 +192,9 @@ class SiteProcess:
         return {**options, "plan": plan}
 
     def _run_attempt(self, request: RolloutRequest, before: Mapping[str, str]) -> None:
-        """Run one attempt. `before` has the states of the services before the first one."""
+        """Run one attempt of the rollout, with standard error sent to `LOG` from now on. `before` has the states of the
+        services before the first attempt, and is stored in the record.
+        """
         mark = FleetMark(run=self._job.run, job=self._job.number, record=self._record.name, before=before)
         self._redirect_stderr_to_log()
         with signatures.signing_with(None):

@@ -82,15 +82,15 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
     """
     chosen, loaded = notebooks_of(order), LoadedSites()
     needs = {notebook.number: notebooks.needs(notebook.prepare({}, {})) for notebook in chosen}
-    first: dict[str, Path] = {}
+    file_by_name: dict[str, Path] = {}
     problems: set[Problem] = set()
     for file in files:
         try:
             site = Site.load(file)
-            if site.name in first:
-                message = f"{site.name} is also the name in {first[site.name]}"
+            if site.name in file_by_name:
+                message = f"{site.name} is also the name in {file_by_name[site.name]}"
                 raise ParameterError([site.problem("name", message, "list each site once, under a name of its own")])
-            first[site.name] = file
+            file_by_name[site.name] = file
             _require_roles(site, needs, each="chapters" in order.options)
             examine(site)
         except ParameterError as error:
@@ -106,7 +106,7 @@ def load(files: Iterable[Path], order: FleetOrder, examine: Callable[[Site], Non
 
 
 def _require_roles(site: Site, needs: Mapping[str, Sequence[Role]], *, each: bool) -> None:
-    """Raise ParameterError, as a rollout would, unless the site has the roles for any chapter, or for `each`."""
+    """Raise ParameterError if the site lacks roles for all chapters in `needs` or, with `each`, for any of them."""
     lacking = [site.lacking(number, roles) for number, roles in needs.items()]
     if any(lacking) and (each or all(lacking)):
         raise ParameterError(problem for problems in lacking for problem in problems)

@@ -15,7 +15,7 @@ from runbook.fleet.results import LEFT_OUT
 
 
 def validate(skip: Collection[str], names: Collection[str], done: Collection[str] = ()) -> None:
-    """Raise ParameterError unless `skip` has only `names` of sites that are not `done`, and not all of them."""
+    """Raise ParameterError if `skip` has a site that is not in `names` or is `done`, or if it leaves no site."""
     for name in skip:
         require_site("--skip", name, names)
         if name in done:

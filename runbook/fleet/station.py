@@ -151,7 +151,9 @@ def _list_listen_addresses(worker: Worker) -> list[str]:
 
 
 def describe(dask_worker: Worker) -> dict[str, Any]:
-    """Return a worker's station, machine and addresses, the software that it has loaded, and that on its disk now."""
+    """Return a worker's station, machine and addresses, the software that it has loaded, and that on its disk now. A
+    worker without a station gets one, which starts a fork server.
+    """
     if dask_worker not in stations:  # started by `dask worker`
         stations[dask_worker] = Station(Path.cwd(), upwards("outputs"))
     station = stations[dask_worker]

@@ -108,8 +108,8 @@ class RecordStore:
         Raises RecordError if `target` exists and its journal is not the beginning of the downloaded one.
         """
         target.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(prefix=ARRIVING, dir=target.parent) as waiting:
-            arrived = Path(waiting, target.name)
+        with tempfile.TemporaryDirectory(prefix=ARRIVING, dir=target.parent) as staging:
+            arrived = Path(staging, target.name)
             with self._files.open(self._build_path(f"sites/{target.parent.name}/{target.name}.{attempt}.tar")) as file:
                 _unpack_record(file, arrived)
             require_intact(arrived, sha256)
@@ -120,7 +120,7 @@ class RecordStore:
                     return
                 if not theirs.startswith(mine):
                     raise RecordError(f"{target} differs from the worker's record, and is kept", "move it elsewhere")
-                target.rename(Path(waiting, "earlier"))  # the new attempt contains it
+                target.rename(Path(staging, "earlier"))  # the new attempt contains it
             arrived.rename(target)
             files.sync_directory(target.parent)
 
@@ -181,7 +181,7 @@ def _count_attempts(directory: Path) -> int:
 
 
 def _pack_record(directory: Path, file: IO[bytes]) -> None:
-    """Write the files of a record to an archive, as they were sealed."""
+    """Write a record's files to a tar archive as they were sealed, even a notebook that Jupyter has saved since."""
     verified = verification.verify(directory, chain={})
     with tarfile.open(fileobj=file, mode="w|") as archive:
         for name in verified.list_files():

@@ -70,7 +70,7 @@ class ErrorBudget:
         return f"{plural(errors, 'site')} with errors, and --max-errors is {self.limit}"
 
     def unhealthy(self, errors: int, done: int) -> str:
-        """Return why the next wave may not begin after `done` sites; empty if it may.
+        """Return why the next wave may not begin after `errors` among the `done` sites; empty if it may.
 
         These sites have only their share of the budget. Otherwise a first wave could fail entirely, and pass.
         """

@@ -79,8 +79,8 @@ def _merge_calls(parts: Iterable[Part]) -> ApplyResult | None:
     calls = [part for part in parts if isinstance(part, Call) and part.results]
     if not calls:
         return None
-    named = [call for call in calls if call.planned] or calls  # a rollback, or an API step, has only its label
-    names = list(dict.fromkeys(call.name or "steps" for call in named))
+    host_calls = [call for call in calls if call.planned] or calls  # a rollback, or an API step, has only its label
+    names = list(dict.fromkeys(call.name or "steps" for call in host_calls))
     return ApplyResult(first(names, 2), calls[0].mode, tuple(step for call in calls for step in call.result))
 
 
@@ -129,6 +129,7 @@ def _render_checks(checks: list[CheckResult]) -> str:
 
 
 def _render_check(check: CheckResult) -> str:
+    """Return a check's verdict and duration as HTML; if it has a table, that unfolds below the line."""
     line = f"{_render_verdict(check)} <small>({check.seconds:.1f} s)</small>"
     if check.outcome.table is None:
         return f'<p style="margin:.2em 1em">{line}</p>'

@@ -89,6 +89,7 @@ class LiveView:
             self._show_other_executions()
 
     def _show_other_executions(self) -> None:
+        """Display in the cell the section's scripts and requests that belong to no result shown."""
         results = [*self._results, *(call.result for call in self._state.calls)]
         executions = (other for result in results if isinstance(result, ApplyResult) for other in result.executions)
         shown = {(execution.host, execution.step, execution.key) for execution in executions}
@@ -105,11 +106,11 @@ class LiveView:
         if self._active:
             self._thread.join()
         self._unsubscribe()
-        left = self._state.not_in(self._results)
+        unshown = self._state.not_in(self._results)
         if isinstance(error, ResultError) and error.result is not None:
             error.displayed = len(self._state.not_in([error.result])) < len(self._state.parts)
-        if left or self._parts.shown:
-            self._parts.show(markup.final(left) if left else "", markup.final_text(left))
+        if unshown or self._parts.shown:
+            self._parts.show(markup.final(unshown) if unshown else "", markup.final_text(unshown))
         if self._status.shown:
             seconds = time.monotonic() - self._began
             self._status.show(markup.ended(seconds), f"finished in {seconds:.0f} s")

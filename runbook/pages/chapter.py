@@ -82,7 +82,7 @@ class PageChapter(Chapter, ABC):
         super()._release()
 
     def _run_action(self, run: ActionRun) -> StepResult:
-        """Run an action as a section of the record."""
+        """Run an action's step in a new section of the record. Return its result, or raise its error in any mode."""
         errors: list[Exception] = []
         with self.section(f"action {run.number}", run.step.label):
             try:
@@ -139,6 +139,7 @@ class PageChapter(Chapter, ABC):
                 self.end()
 
     def _observe(self, event: events.Event) -> None:
+        """Pass an event on. Store a step or progress as the session's `progress`, and redraw at most every 0.3 s."""
         super()._observe(event)
         if event["event"] in ("step", "progress"):
             parts = (event.get("host", ""), event["step"], event.get("status", ""))

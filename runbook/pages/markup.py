@@ -83,7 +83,7 @@ def question(request: GateRequest, texts: PageTexts = ENGLISH) -> Markup:
 
 
 def action(run: ActionRun, progress: str, texts: PageTexts = ENGLISH) -> Markup:
-    """Return the state of an action: its progress, or its result or error."""
+    """Return HTML for an action: its status and label, then its progress, its error, or its summary and diff."""
     head = Markup("<h3>{} {}</h3>").format(_render_status(run), run.step.label)
     if run.error is not None:
         return head + error(run.error)
@@ -96,7 +96,7 @@ def action(run: ActionRun, progress: str, texts: PageTexts = ENGLISH) -> Markup:
 
 
 def log(runs: Sequence[ActionRun], texts: PageTexts = ENGLISH) -> Markup:
-    """Return the actions of the session, the last one first."""
+    """Return an HTML table of the session's last `ROWS` actions, the newest first."""
     if not runs:
         return quiet(texts.no_actions)
     rows = []

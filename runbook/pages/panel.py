@@ -46,7 +46,7 @@ class SessionPanel:
         self.end_button = button(texts.end, self._on_end, texts.end)
 
     def show(self) -> None:
-        """Show the current question, the running action, or the result of the last one."""
+        """Update all widgets from the session: the question, running action or last result, the log, and the end."""
         session = self._session
         with self._lock:
             question = session.gate.question
@@ -76,6 +76,7 @@ class SessionPanel:
         self.show()
 
     def _answer_question(self, approved: bool) -> None:
+        """Pass the answer and the typed reason to the gate. If a required reason is missing, focus its field."""
         with self._lock:
             question, reason = self.question, self.reason.value.strip()
         if question is not None:

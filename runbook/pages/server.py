@@ -138,7 +138,9 @@ def _prepare_notebook(notebook: Path, parameters: dict[str, Any]) -> NotebookNod
 
 
 def _create_server(notebook: Path, prepared: NotebookNode, bind: str, port: int, token: str) -> Any:
-    """Return a Voilà server that runs the notebook `prepared` for everyone who opens its page."""
+    """Return an unstarted Voilà server that runs the notebook `prepared` for everyone who opens its page. Also mask the
+    token in this process's logs, and let SIGHUP end the server.
+    """
     from traitlets.config import Config
     from voila.app import Voila
 

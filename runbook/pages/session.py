@@ -87,7 +87,7 @@ class ActionSession:
         return bool(self.runs) and self.runs[-1].status == RUNNING
 
     def start(self, step: ApiStep[Any, Any]) -> bool:
-        """Start an action. Returns False if one is running, or if the session has ended."""
+        """Add an action to `runs`, and start its thread. Return False instead if one runs, or the session has ended."""
         with self._starting:
             if self.busy or self.closed:
                 return False

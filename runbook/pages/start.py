@@ -15,7 +15,7 @@ from runbook.workspace.state import StatusPanel
 
 
 def status(site_file: str | Path) -> StatusPanel:
-    """Return the rows of `runbook status`, with the time of the reading. Raises ParameterError.
+    """Query the cluster, and return the rows of `runbook status` with the time. Raises ParameterError.
 
     A cluster that cannot be asked gives a row with the reason, so that the page opens all the same.
     """

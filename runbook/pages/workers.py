@@ -59,7 +59,7 @@ class Worker:
         self._closed = False
 
     def submit(self, job: Job) -> None:
-        """Run `job` as soon as the running one has stopped."""
+        """Cancel the running job, and run `job` next, in place of any that waits. Do nothing after `close`."""
         with self._changed:
             if self._closed:
                 return

@@ -292,9 +292,9 @@ def require(preconditions: Iterable[Precondition]) -> bool:
 
 
 def unless_host_died(sessions: Iterable[SshSession], probe: Callable[[], CheckOutcome]) -> CheckOutcome:
-    """Evaluate a claim once. If it fails while a host of the `sessions` has fallen silent, name that host.
+    """Evaluate a claim once, and return the outcome. If it fails, test the `sessions` that have lost their connection.
 
-    Such an outcome is final, so the caller stops polling.
+    If a host no longer answers, the outcome names it and is final, so the caller stops polling.
     """
     outcome = _evaluate_catching(probe)
     if outcome.holds or outcome.final:

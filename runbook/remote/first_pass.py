@@ -26,7 +26,8 @@ class FreshFactsNeeded(BaseException):
 
 
 def require_fresh_facts() -> None:
-    """Empty the cache, before a difference, gate, precondition, change or failure has any effect.
+    """Empty the cache of facts, and record the events that were held back. Call it before a difference, gate,
+    precondition, change or failure has any effect.
 
     Raises FreshFactsNeeded in a first pass that has used a kept fact.
     """
@@ -39,7 +40,9 @@ def require_fresh_facts() -> None:
 
 
 def with_first_pass(call: Callable[[], Result], store: AnswerStore, before_second: Callable[[], None]) -> Result:
-    """Return what `call` returns on the facts in `store`, or else from a second call on fresh ones."""
+    """Run `call` on the cached facts in `store`, and return its result. If it needs fresh facts, drop its events, call
+    `before_second`, and run it again without the cache.
+    """
     global _held
     cache.open(store, for_apply=True)
     cache.used.clear()
@@ -56,6 +59,7 @@ def with_first_pass(call: Callable[[], Result], store: AnswerStore, before_secon
 
 
 def _call_with_cached_facts(call: Callable[[], Result]) -> Result:
+    """Return `call()` on cached facts. If it fails after using one, raise FreshFactsNeeded in place of its error."""
     try:
         with cache.consulted():
             return call()

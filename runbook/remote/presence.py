@@ -24,7 +24,7 @@ class Presence(StrEnum):
 
 
 def listening(address: str, port: int, timeout: float = 3.0) -> Presence:
-    """Return whether a program accepts TCP connections at a port, after at most `timeout` seconds."""
+    """Connect to a TCP port for up to `timeout` seconds. Return PRESENT, ABSENT if it refuses, or else UNKNOWN."""
     try:
         open_connection(address, port, timeout).close()
     except (OSError, TunnelFailed) as error:

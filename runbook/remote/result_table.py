@@ -60,13 +60,13 @@ class ResultTable:
 
     def build(self) -> ChangeTable:
         """Return the table: failures, changes and what was skipped are visible, and what is in order is folded."""
-        kinds = {
+        worst_status = {
             label: min((result.status for result in results), key=_URGENCY.index)
             for label, results in self._by_step.items()
         }
 
         def select(*statuses: Status) -> list[str]:
-            return [label for label, kind in kinds.items() if kind in statuses]
+            return [label for label, kind in worst_status.items() if kind in statuses]
 
         differing = select(Status.CHANGED, Status.WOULD_CHANGE, Status.KEPT)
         waiting = [label for label in differing if self._is_only_waiting(label)]
@@ -78,15 +78,15 @@ class ResultTable:
         folds = []
         if further := changes[MOST:]:
             title = f"{plural(len(further), 'more step')}: {first(further, 3)}"
-            folds.append(Fold(self._name_status(kinds[further[0]]), title, list(map(self._build_row, further))))
+            folds.append(Fold(self._name_status(worst_status[further[0]]), title, list(map(self._build_row, further))))
         in_order = select(Status.OK)
-        valued = [label for label in in_order if any(result.values for result in self._by_step[label])]
-        if not rows and len(valued) <= FEW:
-            rows += map(self._build_row, valued)
-            in_order = [label for label in in_order if label not in valued]
+        with_values = [label for label in in_order if any(result.values for result in self._by_step[label])]
+        if not rows and len(with_values) <= FEW:
+            rows += map(self._build_row, with_values)
+            in_order = [label for label in in_order if label not in with_values]
         if in_order:
             folds.append(self._fold_in_order(in_order, has_others=bool(rows)))
-        counts = Counter(kinds[label] for label in kinds if label not in waiting)
+        counts = Counter(worst_status[label] for label in worst_status if label not in waiting)
         return ChangeTable(self._format_heading(counts, len(waiting)), rows, folds)
 
     def _format_heading(self, counts: Counter[Status], waiting: int) -> str:
@@ -115,6 +115,7 @@ class ResultTable:
         return status.value
 
     def _is_only_waiting(self, label: str) -> bool:
+        """Return whether a step differs nowhere now, and is listed only because an earlier step may affect it."""
         others = (result for result in self._by_step[label] if result.status is not Status.OK)
         return all(is_idle(result.summary) for result in others)
 
@@ -127,7 +128,7 @@ class ResultTable:
         return StepRow(label, tuple(variants))
 
     def _list_variants(self, status: Status, texts: Sequence[tuple[str, ChangeText]]) -> list[Variant]:
-        """Return the `TEXTS` most common variants, and one that names the other hosts."""
+        """Group hosts by their text. Return a variant for the `TEXTS` most common, and one for all other hosts."""
         word = self._name_status(status)
         groups = group_hosts(texts, self._addresses)
         commonest = sorted(groups, key=lambda text: -len(groups[text]))
@@ -152,6 +153,7 @@ class ResultTable:
         return [StepRow(_name_steps(labels), tuple(variants))]
 
     def _list_waiting(self, labels: Sequence[str]) -> list[StepRow]:
+        """Return one row for all steps that may change only after an earlier one; no row if there are none."""
         if not labels:
             return []
         hosts = self._name_hosts(result.host for label in labels for result in self._by_step[label])
@@ -166,6 +168,7 @@ class ResultTable:
         return [StepRow(_name_steps(names), variants) for variants, names in alike.items()]
 
     def _fold_in_order(self, labels: Sequence[str], *, has_others: bool) -> Fold:
+        """Return the collapsed section of the steps that are `ok`. `has_others`: other rows are shown above it."""
         hosts = self._name_hosts(result.host for label in labels for result in self._by_step[label])
         noun = "other step" if has_others else "step"
         title = f"{plural(len(labels), f'{noun} is', f'{noun}s are')} in order on {hosts}"

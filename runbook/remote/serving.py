@@ -64,7 +64,7 @@ def script(address: str, port: int) -> str:
 
 
 def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
-    """Return for each member, by host name, whether it serves. One that cannot be asked is unknown."""
+    """Log in to each member's host and send `srvr`. Return by host name whether it serves; unknown if that fails."""
     port = site.zookeeper.client_port
     with Hosts.of(site) as hosts:
 

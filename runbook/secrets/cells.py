@@ -20,7 +20,7 @@ _MAGIC = re.compile(r"\A%(?=%)|^!", re.MULTILINE)
 
 
 def mask_cell(source: str) -> str:
-    """Return the source of a cell that runs commands with its strings masked as scripts; any other as it is."""
+    """Return a cell's source with its `!` lines masked as scripts, and all its strings too if it runs commands."""
     source = _SHELL_LINE.sub(lambda line: line[1] + mask_script(line[2]), source)
     if not _RUNS_COMMAND.search(source):
         return source

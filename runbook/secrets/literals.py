@@ -47,15 +47,15 @@ def spans(
     `strict`: also return what looks like a setting, such as the value of `--token-ttl`.
     """
     before = earlier[-1] if earlier else ""
-    lead = f"{before} " if before.startswith("-") and "=" not in before else ""
-    whole = lead + text
+    option_prefix = f"{before} " if before.startswith("-") and "=" not in before else ""
+    whole = option_prefix + text
     found = [
-        (max(start - len(lead), 0), end - len(lead))
+        (max(start - len(option_prefix), 0), end - len(option_prefix))
         for span in _find_suspect_spans(whole, strict)
         for start, end in _trim_to_literal(whole, *span)
-        if end > len(lead)
+        if end > len(option_prefix)
     ]
-    if lead and found and found[0][0] == 0:
+    if option_prefix and found and found[0][0] == 0:
         return [(0, len(text))]  # no shell splits an argument at its blanks
     found += _find_in_argument(text, earlier, strict) if earlier is not None else []
     found += known
@@ -111,17 +111,19 @@ def _is_secret_field(name: str, value: str) -> bool:
 
 
 def _find_in_argument(text: str, earlier: Sequence[str], strict: bool) -> list[Span]:
-    """Return the secret of an argument that no shell reads: a blank does not end it, and `$` begins no variable."""
+    """Return the spans of secrets in one argument, judged with the `earlier` ones. No shell reads it, so a blank does
+    not end it, and `$` begins no variable.
+    """
     if (option := _OPTION.fullmatch(text)) and _is_secret_option(option[1], option[2], strict):
         return [option.span(2)]
     follows_option = earlier and re.fullmatch(r"-[\w.-]+", earlier[-1]) and text[:1] != "-"
     if follows_option and _is_secret_option(earlier[-1], text, strict):
         return [(0, len(text))]
     # `-p` is known only by its program, or by the user before it. The value is the argument, or follows the letter.
-    lead = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
-    line = lead + text
-    suspects = _find_suspect_spans(line, strict) if lead else []
-    starts = [start - len(lead) for span in suspects for start, _ in _trim_to_literal(line, *span)]
+    context = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
+    line = context + text
+    suspects = _find_suspect_spans(line, strict) if context else []
+    starts = [start - len(context) for span in suspects for start, _ in _trim_to_literal(line, *span)]
     return [(start, len(text)) for start in starts if start >= 0 and re.fullmatch("(?:-.|['\"])?", text[:start])]
 
 

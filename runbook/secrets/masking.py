@@ -118,7 +118,7 @@ def _get_field_name(key: object, data: Mapping[Any, Any]) -> str:
 
 
 def _mask_field(name: str, value: Any) -> Any:
-    """Mask the value of a field, or of a pair such as Mesos' label `{"key": NAME, "value": …}`."""
+    """Return a field's value masked by its `name`: as an environment, wholly if it is a secret's, else by structure."""
     if _ENVIRONMENT_NAME.fullmatch(name):
         return _mask_environment(value)
     return _mask_all_values(value) if _SECRET_NAME.search(name) else _mask_by_structure(value)
@@ -136,8 +136,8 @@ def _mask_argument_list(items: Sequence[Any]) -> Iterator[Any]:
             yield _mask_environment(str(item))
         elif _SECRET_OPTION.fullmatch(option) and not str(item).startswith("--"):
             yield MASK
-        elif isinstance(item, str) and (named := _WHOLE_ARGUMENT.match(item)):
-            yield named[0] + MASK
+        elif isinstance(item, str) and (name_prefix := _WHOLE_ARGUMENT.match(item)):
+            yield name_prefix[0] + MASK
         else:
             yield _mask_by_structure(item)
 
@@ -424,6 +424,7 @@ def _has_secret_look(name: str, value: str) -> bool:
 
 
 def _mask_by_look(text: str) -> str:
+    """Return a text with secrets masked by name and look, token format, place in a URL, or program (way 4)."""
     if _NAME_MARK.search(text.lower()):
         text = "".join(map(_mask_secret_pairs, text.splitlines(keepends=True)))
     if _FORM_MARK.search(text):

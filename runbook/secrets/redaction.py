@@ -101,6 +101,7 @@ def _escape_for_json(forms: set[str]) -> set[str]:
 
 
 def _mask_cut_end(line: str, values: Iterable[str]) -> str:
+    """Mask the end of a long line if it is the beginning of one of the secret `values`, and return the line."""
     if len(line) < _CUT_LINE:
         return line
     ends = (length for value in values for length in range(SHORTEST, len(value)) if line.endswith(value[:length]))

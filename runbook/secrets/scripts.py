@@ -76,11 +76,13 @@ def mask_script(script: str) -> str:
 def _find_in_script(text: str, depth: int) -> Iterator[Replacement]:
     """Yield a replacement for each secret and payload in shell text. `depth` counts the scripts around it."""
     lower = text.encode("ascii", "replace").decode().lower()  # of the same length
-    if not (places := [mark.start() for mark in _MARK.finditer(lower) if not _NO_VARIABLE.match(text, mark.start())]):
+    if not (
+        mark_positions := [mark.start() for mark in _MARK.finditer(lower) if not _NO_VARIABLE.match(text, mark.start())]
+    ):
         return
     values = masking.find_in_structures(text)
     keys = [key.span() for key in masking.PRIVATE_KEY.finditer(text) if "-----END" in key[0]]
-    script = ShellText(text, None if values or keys else places)
+    script = ShellText(text, None if values or keys else mark_positions)
     yield from _find_in_commands(script, depth)
     yield from _find_across_words(script, values, keys)
     yield from (Replacement(*url.span(1)) for url in _URL_PASSWORD.finditer(text))
@@ -98,6 +100,7 @@ def _find_in_script(text: str, depth: int) -> Iterator[Replacement]:
 
 
 def _find_in_commands(script: ShellText, depth: int) -> Iterator[Replacement]:
+    """Yield a replacement for each here-document of a parsed script, and for the secrets in each command."""
     for start, end in script.documents:
         yield Replacement(start, end, f"\n{CONTENT}" if end < len(script.text) else f"\n{CONTENT}\n")
     for command in script.commands:
@@ -170,13 +173,15 @@ def _find_by_rules(
         return
     line = " ".join([_SYNTAX.sub(_FILLER, word.value) or _FILLER for word in words])
     starts = list(accumulate((max(len(word.value), 1) + 1 for word in words), initial=0))
-    prose = [match.start() if (match := _PROSE.search(word.value)) else len(word.value) for word in words]
+    first_blank_or_quote = [
+        match.start() if (match := _PROSE.search(word.value)) else len(word.value) for word in words
+    ]
     names = _find_name_operands(programs)
     for is_by_name, spans in ((True, masking.find_by_names(line)), (False, masking.find_by_programs(line))):
         for start, end in spans:
             index = bisect_right(starts, start) - 1
             value, offset = words[index].value, start - starts[index]
-            if not value or offset > prose[index]:  # the rules see the inside of this word later
+            if not value or offset > first_blank_or_quote[index]:  # the rules see the inside of this word later
                 continue
             follows_name = is_by_name and offset == 0 and index > 0 and not words[index - 1].value.startswith("-")
             if follows_name and (index in names or _are_paths(words[index - 1].value, value)):
@@ -209,11 +214,11 @@ def _find_by_role(
     command: ShellCommand, programs: Sequence[str], text: str, gives_secret: bool
 ) -> Iterator[tuple[int, Replacement]]:
     """Yield what a command exports, and what it prints for a reader of secrets, each with the number of its word."""
-    shown = MASK
+    placeholder = MASK
     reader = " ".join([word.value for word in command.reader.words]) if command.reader else ""
     if "base64" in reader:
-        shown = CONTENT
-    prints_secret = gives_secret or shown == CONTENT or bool(reader and _READS_PASSWORD.search(reader))
+        placeholder = CONTENT
+    prints_secret = gives_secret or placeholder == CONTENT or bool(reader and _READS_PASSWORD.search(reader))
     if not prints_secret and "export" not in programs:
         return
     is_printed = is_exported = False
@@ -223,7 +228,7 @@ def _find_by_role(
             yield index, Replacement(name.end(), len(value))
         elif is_printed and prints_secret:
             if not _PRINTS_NO_VALUE.fullmatch(text, word.start, word.end):
-                yield index, Replacement(0, len(value), shown)
+                yield index, Replacement(0, len(value), placeholder)
         elif gives_secret and index and not _HARMLESS_ARGUMENT.fullmatch(value) and programs[0] not in _TAKE_NAMES:
             yield index, Replacement(0, len(value))
         is_printed = is_printed or programs[index] in _PRINTERS
@@ -233,7 +238,7 @@ def _find_by_role(
 def _find_in_word(
     word: Word, secrets: list[Replacement], is_script: bool, text: str, depth: int
 ) -> Iterator[Replacement]:
-    """Yield what to replace in a word, by its place in `text`. `secrets` are known already, as parts of its value."""
+    """Yield what to replace in a word, by its place in `text`. Extends `secrets`, the known parts of its value."""
     value = word.value
     if (is_script or _SYNTAX.search(value)) and _MARK.search(value.lower()):
         is_read = depth < _DEEPEST and (is_script or any(mark in value for mark in _PAYLOAD_MARKS))

@@ -107,7 +107,7 @@ def is_certain_secret(variable: str, value: str) -> bool:
 
 
 def is_secret_value(name: str, value: str) -> bool:
-    """Return whether `is_secret_pair` holds, except for the path of a key or credentials, and for `key=word`."""
+    """Return `is_secret_pair`, but False for `key=word`, and for a file's path unless the name means a password."""
     if not is_suspect(name) or (name.lower().lstrip("-") == "key" and is_setting(value)):
         return False
     if NAMES_FILE.search(name) and not _is_random(value):
@@ -155,10 +155,10 @@ def may_be_secret_pair(name: str, value: str) -> bool:
 
 @functools.lru_cache(maxsize=4096)
 def is_secret_pair(name: str, value: str) -> bool:
-    """Whether the name of a variable, label or option marks its value as a secret.
+    """Return whether the name of a variable, label or option marks its value as a secret.
 
-    A name that only resembles that of a secret (`BYPASS_CACHE`), or names a setting of one (`TOKEN_TTL`), does so
-    unless the value looks like a setting too.
+    A name that only resembles that of a secret (`BYPASS_CACHE`), or names a setting of one (`TOKEN_TTL`), counts only
+    if the value does not look like a setting.
     """
     if not may_be_secret_pair(name, value) or value.lower() in _STATES:
         return False

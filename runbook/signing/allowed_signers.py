@@ -97,6 +97,7 @@ def matches(patterns: str, name: str) -> bool:
 
 
 def _parse_line(path: Path, number: int, line: str) -> AllowedSigner:
+    """Return the signer in a line of the file. Raises SigningError with the path and the line's number."""
     try:
         return _parse_signer(number, _FIELD.findall(line))
     except SigningError as error:

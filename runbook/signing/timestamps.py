@@ -66,7 +66,7 @@ def time_of(response: bytes) -> datetime:
 
 
 def verify(response: bytes, data: bytes, authorities: Path) -> datetime:
-    """Return the time at which `data` existed.
+    """Verify with openssl that the timestamp `response` is for `data`, and return its time.
 
     `authorities` is a PEM file with the root certificates that are trusted. The certificate of the authority must have
     been valid at the time of the timestamp. Raises SigningError if the timestamp is not valid.
@@ -78,7 +78,7 @@ def verify(response: bytes, data: bytes, authorities: Path) -> datetime:
 
 
 def _run_openssl_ts(*arguments: str, stdin: bytes = b"") -> bytes:
-    """Return the output of `openssl ts`."""
+    """Run `openssl ts`, and return its output. Raises SigningError if it fails or is not installed."""
     try:
         return subprocess.run(["openssl", "ts", *arguments], input=stdin, capture_output=True, check=True).stdout
     except FileNotFoundError as error:

@@ -41,7 +41,7 @@ class Variant:
     is_whole: bool = False
 
     def split_rows(self) -> tuple[list[str], list[str]]:
-        """Return the rows that are shown at once, and all rows if these are not all."""
+        """Return the diff's rows to show, cut to `SHORT` and `WIDEST`; and all rows if any was cut, else none."""
         if self.is_whole:
             return list(self.rows), []
         shown = [row if len(row) <= WIDEST else f"{row[:WIDEST]}…" for row in self.rows[:SHORT]]

@@ -33,7 +33,7 @@ class Line:
 
 
 def linked(lines: Iterable[Line], link: str) -> Iterator[Line]:
-    """Give `link` to each line that has none. Indented lines continue the line above, and commands are for copying."""
+    """Yield the lines, with `link` set on each that has none, unless it is empty, indented or literal."""
     for line in lines:
         if line.link or line.depth or line.literal or not line.text:
             yield line

@@ -29,6 +29,7 @@ class Chart:
     legend: Mapping[str, str] | None = None
 
     def svg(self) -> str:
+        """Return the chart as SVG, with its title above and its legend, in three columns, below."""
         entries, height = [], self.bottom + 4
         for position, (name, colour) in enumerate((self.legend or {}).items()):
             x, y = position % 3 * WIDTH // 3, self.bottom + 8 + position // 3 * 18
@@ -43,7 +44,7 @@ def colours(names: Iterable[str]) -> dict[str, str]:
 
 
 def shares(title: str, rows: Mapping[str, Mapping[str, float]]) -> Chart:
-    """Return a row of bars for each name, with a column for each kind of share. Shares are from 0 to 1."""
+    """Return a chart with a row of bars for each name, and a column for each kind of share, from 0 to 1."""
     kinds = list(dict.fromkeys(kind for row in rows.values() for kind in row))
     pitch = (WIDTH - _NAMES) // max(1, len(kinds))
     length = pitch - 48
@@ -83,7 +84,7 @@ def histograms(title: str, panels: Mapping[str, Sequence[float]], axis: str, uni
 
 
 def stacked_rows(title: str, rows: Mapping[str, Mapping[str, int]]) -> Chart:
-    """Return a bar for each name, with a segment for each of its counts, and their sum."""
+    """Return a chart with a bar for each name, which has a segment for each of its counts, and their sum."""
     legend = colours(kind for row in rows.values() for kind in row)
     scale = (WIDTH - _NAMES - 50) / max([1, *(sum(row.values()) for row in rows.values())])
     parts = []
@@ -98,7 +99,7 @@ def stacked_rows(title: str, rows: Mapping[str, Mapping[str, int]]) -> Chart:
 
 
 def steps(title: str, values: Mapping[str, Series], targets: Mapping[str, Series]) -> Chart:
-    """Return a line over time for each name, and its target as a dashed line. A value lasts until the next one."""
+    """Return a chart of each name's values over time, with its target dashed. A value lasts until the next one."""
     points = [point for series in (*values.values(), *targets.values()) for point in series]
     times = _TimeAxis.of([time for time, _ in points])
     scale, parts = _draw_count_axis(max((count for _, count in points), default=0))
@@ -111,7 +112,7 @@ def steps(title: str, values: Mapping[str, Series], targets: Mapping[str, Series
 
 
 def stacked_columns(title: str, columns: Mapping[float, Mapping[str, int]]) -> Chart:
-    """Return a column at each time, in seconds since 1970, with a segment for each of its counts."""
+    """Return a chart with a column at each time, in seconds since 1970, and a segment for each of its counts."""
     times = _TimeAxis.of(list(columns))
     scale, parts = _draw_count_axis(max((sum(column.values()) for column in columns.values()), default=0))
     legend = colours(name for column in columns.values() for name in column)

@@ -57,6 +57,7 @@ class Table:
     """The frame and its cells. It is a field so that `dataclasses.replace` keeps the texts."""
 
     def __post_init__(self) -> None:
+        """Mask the `logs` columns, keep the given texts as `cells`, and replace `frame` by their typed values."""
         cells = self.cells
         if masked := {name: cells[name].map(_mask_cell) for name in self.logs if name in cells}:
             cells = cells.assign(**masked).astype(cells.dtypes.to_dict())
@@ -96,6 +97,7 @@ class Table:
         return table_html.render(self._text_columns(most), self.caption, searchable=False) + more
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        """Yield the table for a terminal; if it is too wide, as several parts below each other."""
         width = options.max_width
         for position, part in enumerate(split(_keep_words_whole(self._text_columns(), width), width + _GAP, _GAP)):
             if position:

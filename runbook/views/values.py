@@ -74,7 +74,7 @@ def list_values(diff: str) -> list[str] | None:
 
 
 def _pair_values(rows: Sequence[str], pattern: re.Pattern[str]) -> list[str]:
-    """Return the rows with the former and the new value of each name in one. Other rows stay as they are."""
+    """Return the rows with the `-` and `+` of each name merged into `name: former → new`. Other rows stay."""
     pairs: list[tuple[str, dict[str, str]]] = []
     by_name: dict[str, dict[str, str]] = {}
     for row in rows:

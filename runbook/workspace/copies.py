@@ -81,7 +81,7 @@ def remove_unused(notebooks: Path, directory: Path) -> None:
 
 
 def mask_commands(directory: Path) -> None:
-    """Mask the secrets in the notebooks that JupyterLab has saved as they were typed."""
+    """Rewrite every notebook below `directory`, with the secrets masked that were typed into its commands."""
     for path in directory.rglob("*.ipynb"):
         with contextlib.suppress(ParameterError):  # a damaged notebook stays as it is
             files.replace(path, serialize(_read_notebook(path)))
@@ -101,6 +101,7 @@ def _list_notebooks(directory: Path) -> Iterator[Path]:
 
 
 def _read_notebook(path: Path) -> NotebookNode:
+    """Return the notebook in a file. Raises ParameterError if it is missing or damaged."""
     try:
         notebook: NotebookNode = nbformat.read(path, as_version=4)
     except (OSError, ValueError, nbformat.ValidationError, nbformat.reader.NotJSONError) as error:

@@ -27,16 +27,17 @@ def require_systemd() -> None:
 
 
 def install(units: Sequence[Path], show: Callable[[str], None]) -> None:
-    """Install those of a site's `units` that exist, and remove the others from systemd. `show` gets each command.
+    """Copy a site's existing `units` to systemd, enable and start their timers, and stop and remove the others. `show`
+    gets each command.
 
     Raises RunbookError if a command fails; and, before any runs, if a name is taken by units of something else.
     """
     written = [path for path in units if path.exists()]
     installed = [UNITS / path.name for path in units if os.path.lexists(UNITS / path.name)]
-    own = set().union(*map(_read_origin, written))
+    own_origin = set().union(*map(_read_origin, written))
     for path in installed:
         origin = _read_origin(path)
-        if not origin or not origin <= own:
+        if not origin or not origin <= own_origin:
             hint = "give this site another `name`; if that unit is obsolete, disable its timer and remove both"
             raise RunbookError(f"{path}: is masked, or was not written for this directory and parameter file", hint)
     names = {path.name for path in written}

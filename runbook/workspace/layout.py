@@ -78,7 +78,7 @@ def require_existing(directory: Path) -> None:
 
 
 def upgrade(directory: Path) -> list[str]:
-    """Install this version's notebooks, examples and schema. Return a line for each file that the user had changed.
+    """Install this version's notebooks, examples and schema. Return a line for each user's copy that was renamed.
 
     If a file that the user changed has a newer version, the user's copy is renamed to `changed-NAME`; otherwise it is
     left alone. Parameter files of the user and records are never touched.
@@ -214,6 +214,7 @@ def _find_free_name(path: Path) -> Path:
 
 
 def _write_file(path: Path, content: bytes) -> None:
+    """Write a file, with any missing directories. Raises RunbookError."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)

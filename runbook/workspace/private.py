@@ -53,6 +53,7 @@ def create_files(public: Mapping[Path, str], private: Mapping[Path, str]) -> Non
 
 
 def _create_file(path: Path, text: str, mode: int, undo: ExitStack) -> None:
+    """Create and sync a new file, and add its removal to `undo`. Raises OSError, also if it exists."""
     with open(path, "x", encoding="utf-8", opener=partial(os.open, mode=mode)) as file:
         undo.callback(path.unlink)
         file.write(text)

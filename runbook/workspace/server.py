@@ -95,7 +95,9 @@ def serve(
 
 
 def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) -> Any:
-    """Return a JupyterLab whose kernels continue the record in `directory`, with the user's `modules`."""
+    """Return a JupyterLab server. Set this process's variables so that its kernels continue the record in `directory`,
+    and import the user's `modules`.
+    """
     os.environ[own.VARIABLE] = str(modules)
     os.environ[record.VARIABLE] = str(directory.absolute())
 
@@ -108,7 +110,9 @@ def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) ->
 
 @contextmanager
 def _stop_on_signals(server: Any) -> Iterator[None]:
-    """End the server at the first signal. Its shutdown waits for each chapter in mode `apply`, until a second one."""
+    """In the block, stop the server at the first signal, and kill applying kernels at a second; afterwards, ignore
+    signals. The shutdown waits for each chapter in mode `apply`.
+    """
     from runbook.rollout.kernels.provisioner import WaitingProvisioner  # a chapter need not load jupyter_client
 
     first_at: float | None = None

@@ -63,7 +63,7 @@ class ChapterState:
 
     @property
     def lead_in(self) -> str:
-        """The words before it as the next chapter. A record does not know what earlier records have rolled out."""
+        """The words that announce it as the next chapter. If it was not run here, an earlier record may have it."""
         if self.status == NOT_RUN:
             return "Next in a first rollout"
         return "Next"

@@ -82,7 +82,7 @@ WantedBy=timers.target
 
 
 def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list[str]:
-    """Write the units of a site to `DIRECTORY` of a working directory, and return a line for each timer and warning.
+    """Write a site's units to `DIRECTORY`, and delete those of omitted jobs. Return a line for each timer and warning.
 
     With `test_alarm`, the next run of the backup's unit ends with one.
     Raises, before anything is written, ParameterError if `backups` or `notify` does not suffice, and RunbookError.
@@ -109,10 +109,10 @@ def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list
         if job.name in left_out:
             lines.append(f"warning: no timer for the {job.name}: {left_out[job.name]}")
             continue
-        own = {"unit": unit, "after": " ".join(after), "calendar": job.calendar, "options": job.options}
-        own |= {"title": job.title.format(**values), "command": job.command.format(**values)}
+        unit_values = {"unit": unit, "after": " ".join(after), "calendar": job.calendar, "options": job.options}
+        unit_values |= {"title": job.title.format(**values), "command": job.command.format(**values)}
         for name, template in {f"{unit}.service": _SERVICE, f"{unit}.timer": _TIMER}.items():
-            text = _HEADER.format(unit=name) + template.format(**values, **own)
+            text = _HEADER.format(unit=name) + template.format(**values, **unit_values)
             contents[directory / DIRECTORY / name] = text.encode()
         lines.append(f"{DIRECTORY}/{unit}.timer: {job.calendar}: runbook {job.command.format(site=site_file)}")
         after.append(f"{unit}.service")
@@ -195,7 +195,7 @@ def objection_to_notify(command: str, directory: Path) -> tuple[str, str] | None
 
 
 def _find_notify_command(site: Site) -> str | None:
-    """Return the notification that a unit finds. It lacks the variables that move the operator's settings."""
+    """Return the site's `notify`, or else that of the operator's settings if a timer finds them at the default path."""
     if site.notify or settings.path() != Path.home() / ".config/runbook/settings.yml":
         return site.notify
     return settings.load().notify
@@ -226,7 +226,7 @@ def _validate_unit_path(path: str | Path) -> str:
 
 
 def _require_backups(site: Site) -> None:
-    """Raise ParameterError unless a backup needs no option, and its keys can be used."""
+    """Raise ParameterError unless `backups` has a store and valid recipients, and any identity fits them."""
     stated, problems = site.backups, []
     if stated.store is None:
         problems.append(site.problem("backups.store", "required for the timers", "name the directory of the backups"))

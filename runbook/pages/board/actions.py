@@ -42,7 +42,7 @@ class _BoardStep(ApiStep[Marathon, State]):
     site: Site
 
     def _add_data_gate(self, change: Change, *transitions: AppTransition) -> Change:
-        """Return the change with the gate of its data. Raises StepFailed like `DataWriters.beside`."""
+        """Return the change, with a gate for any app data at risk. Raises StepFailed like `DataWriters.beside`."""
         writers = DataWriters(self.site, [item.desired for item in transitions if item.desired])
         return guarded(change, self.site, *map(writers.beside, transitions))
 
@@ -144,6 +144,7 @@ class KillTask(_BoardStep[App | None]):
         return client.find(self.app)
 
     def plan(self, state: App | None) -> Change | None:
+        """Return the gated change that kills the task, or None if the app or the task is gone."""
         if state is None or all(task["id"] != self.task for task in state["tasks"]):
             return None
         consequence = f"{self.label}; Marathon then starts another one"
@@ -177,6 +178,7 @@ class RollBack(_BoardStep[_Rollback | None]):
         return f"roll back deployment {self.deployment}"
 
     def read(self, client: Marathon) -> _Rollback | None:
+        """Return the deployment and what its rollback would do to each app, or None if it has ended."""
         deployment = self._find_deployment(client)
         if deployment is None:
             return None

@@ -105,7 +105,7 @@ class AppPage:
         self.widget = ipywidgets.VBox([self._heading, self._parts]).add_class("bd-part")
 
     def open(self, name: str) -> None:
-        """Show an app, and read it until another one is opened."""
+        """Show an app in place of the current one, and start a thread that reads it every 4 seconds."""
         self.close()
         with self._lock:
             self.name, self._number.disabled = name, True
@@ -156,6 +156,7 @@ class AppPage:
     def _read_app(
         self, marathon: Marathon, name: str, publish: Publish[tuple[Mapping[str, Any], Sequence[Row]]]
     ) -> None:
+        """Read the app from Marathon, and publish it with a row for each slave: does one more instance fit?"""
         app, mesos = marathon.app(name), self._mesos()
         capacity = ClusterCapacity(mesos.cluster.slaves if mesos else ()).seen_by(marathon)
         publish((app, _build_fit_rows(capacity.place(app), self._names)))
@@ -203,6 +204,7 @@ class AppPage:
         publish(self._read_output(host, task, stream))
 
     def _on_output(self, source: Source[str]) -> None:
+        """Show the task's new output or error, unless another task or stream was selected meanwhile."""
         with self._lock:
             if source is self._output_source:
                 error = source.reading.error
@@ -242,7 +244,7 @@ def _render_title(name: str, state: str) -> str:
 
 
 def _render_definition(app: Mapping[str, Any]) -> str:
-    """Return an app's fields as HTML. Secrets are masked, and so are all values of its environment."""
+    """Return an app's non-empty fields as HTML. Secrets are masked, and so are all values of its environment."""
     values = {path: MASK if path.startswith("env.") else value for path, value in field_values(mask_data(app)).items()}
     shown = {path: value for path, value in values.items() if value not in ("nothing", "null", "[]", "{}", '""')}
     items = definitions((path, mono(value)) for path, value in sorted(shown.items()))

@@ -43,18 +43,18 @@ def resources(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Ch
 
 
 def instances(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Chart:
-    """Return the number of tasks on the hosts with the most tasks, by app."""
+    """Return a chart of the tasks on each host, by app. Of more than `FEW` hosts, only the fullest are shown."""
     hosts = {slave.id: host_name(slave, names) for slave in mesos.cluster.slaves}
-    named = _find_most_frequent(mesos.cluster.tasks)
+    coloured_apps = _find_most_frequent(mesos.cluster.tasks)
     counts: dict[str, Counter[str]] = defaultdict(Counter, {host: Counter() for host in hosts.values()})
     for task in mesos.cluster.tasks:
-        counts[hosts.get(task.slave_id, "?")][task.name if task.name in named else _OTHERS] += 1
+        counts[hosts.get(task.slave_id, "?")][task.name if task.name in coloured_apps else _OTHERS] += 1
     fullest = sorted(counts, key=lambda host: -counts[host].total())[: FEW if len(counts) <= FEW else FEW // 2]
     return plots.stacked_rows(labels("instances_chart"), {host: counts[host] for host in sorted(fullest)})
 
 
 def progress(samples: Sequence[ProgressSample], labels: Labels) -> Chart:
-    """Return the running instances of each app during its deployments, with the wanted number as a dashed line."""
+    """Return a chart of each app's running instances during its deployments, with the wanted number dashed."""
     running: dict[str, list[tuple[float, int]]] = defaultdict(list)
     wanted: dict[str, list[tuple[float, int]]] = defaultdict(list)
     for time, app, count, target in sorted(samples):
@@ -64,14 +64,14 @@ def progress(samples: Sequence[ProgressSample], labels: Labels) -> Chart:
 
 
 def failures(tasks: Sequence[TaskRecord], labels: Labels) -> Chart:
-    """Return how many tasks failed over time, by app. A task without a time of its end is left out."""
+    """Return a chart of the tasks that failed over time, by app. A task without a time of its end is left out."""
     ended = [(task.ended, task.name) for task in tasks if task.ended]
     times = [time for time, _ in ended] or [0.0]
     width = max(60.0, (max(times) - min(times)) / 40)
-    named = _find_most_frequent(tasks)
+    coloured_apps = _find_most_frequent(tasks)
     counts: dict[float, Counter[str]] = defaultdict(Counter)
     for time, name in ended:
-        counts[time // width * width][name if name in named else _OTHERS] += 1
+        counts[time // width * width][name if name in coloured_apps else _OTHERS] += 1
     return plots.stacked_columns(labels("failures_chart"), counts)
 
 

@@ -23,7 +23,7 @@ Sources = Mapping[str, Source[Any]]
 
 
 def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sources:
-    """Return the sources for all roles of the site, or those named in `only`. They read once they are started."""
+    """Return unstarted sources for the site's roles, or those in `only`. Also make this process use its SSH routes."""
     routes.use(site)
     sources: dict[str, Source[Any]] = {}
 
@@ -59,6 +59,7 @@ def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sour
 
 
 def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
+    """Return a source, not yet started, that lists the containers of the Docker hosts over SSH every 15 seconds."""
     from runbook.remote.hosts import Hosts
 
     hosts = Hosts.of(site, "docker")

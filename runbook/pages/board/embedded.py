@@ -47,7 +47,7 @@ class EmbeddedPanel:
         self._source.start()
 
     def stop(self) -> None:
-        """End both threads: at once, or when the current request has ended."""
+        """End the reading and the painting thread: at once, or when the current request has ended."""
         self._closed.set()
         self._wake.set()
         self._source.close()

@@ -34,7 +34,7 @@ def node_states(site: Site, readings: ClusterReadings) -> Mapping[tuple[str, Rol
 
 
 def _list_member_and_master_states(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
-    """Yield the states of the members of the ensemble, and of the masters."""
+    """Yield `((host, role), state)` for each ZooKeeper member and Mesos master, if their source has data."""
     for member in readings.zookeeper.current or ():
         yield (member.host, "zookeeper"), failure_state(member.error) if member.error else member.mode
     for host, view in readings.masters.current.views.items() if readings.masters.current else ():
@@ -42,7 +42,7 @@ def _list_member_and_master_states(readings: ClusterReadings) -> Iterator[tuple[
 
 
 def _list_workload_states(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:
-    """Yield the states of slaves, Marathon, Docker and the registry."""
+    """Yield `((host, role), state)` for slaves, Marathon, Docker, the registry and its web UI, as far as known."""
     if mesos := readings.mesos.current:
         names = {**site.names, **mesos.names}
         slaves = slaves_by_host(mesos.cluster, slave_endpoints(site), names)

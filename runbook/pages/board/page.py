@@ -160,6 +160,7 @@ class BoardPage:
         self._tabs.value = tab
 
     def _on_tab(self) -> None:
+        """Show the selected tab, hide the others, and have its charts drawn."""
         with self._lock:
             for name, part in self._parts.items():
                 set_visible(name == self._tabs.value, part)
@@ -187,7 +188,7 @@ class BoardPage:
         return source.reading.data if source else None
 
     def _on_source(self, source: Source[Any]) -> None:
-        """Note that a source has changed. An event of Marathon means that apps and tasks have changed as well."""
+        """Queue a changed source for repainting. After a new event of Marathon, also read apps and tasks again."""
         if source.name == "events" and source.reading.data and source.reading.data[0] is not self._last_event:
             self._last_event = source.reading.data[0]
             self.refresh()
@@ -212,7 +213,7 @@ class BoardPage:
             self._closed.wait(PAUSE)
 
     def _paint_sources(self, names: set[str]) -> None:
-        """Show the data of the named sources, and the age of every source's data."""
+        """Show the named sources' data and the topology that follows from it, and every source's age and error."""
         readings: Mapping[str, Reading[Any]] = {name: source.reading for name, source in self._sources.items()}
         for name in names:
             if (data := readings[name].data) is not None:
@@ -222,8 +223,8 @@ class BoardPage:
             self._show_html("ages", markup.sources(ages, time.time(), self._labels))
             self._show_html("errors", markup.problems(readings.values()))
             if names & _OF_NODES:
-                own = ClusterReadings(**{name: readings[name] for name in _OF_NODES & readings.keys()})
-                self._show_html("topology", topology(self._site, node_states(self._site, own)))
+                node_readings = ClusterReadings(**{name: readings[name] for name in _OF_NODES & readings.keys()})
+                self._show_html("topology", topology(self._site, node_states(self._site, node_readings)))
 
     def _paint_source(self, name: str, data: Any) -> None:
         """Show the data of one source in its widgets."""

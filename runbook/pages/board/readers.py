@@ -50,7 +50,7 @@ EXPLAINED = 20
 
 
 def zookeeper_members(site: Site) -> Sequence[MemberState]:
-    """Ask each member of the ensemble. A member that does not answer has an error."""
+    """Ask each ZooKeeper member, and return their states. One that does not answer gets a state with `error`."""
     port = site.zookeeper.client_port
 
     def ask(host: HostParameters) -> MemberState:
@@ -108,7 +108,7 @@ def marathon_state(
 def _explain_queue(
     marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: MesosState | None
 ) -> Iterator[WaitingApp]:
-    """Yield each app of the launch queue, with the reason for its wait if one is determined."""
+    """Yield each app of the launch queue with why it waits. For the first `EXPLAINED`, this may query Marathon."""
     slaves = ClusterCapacity(mesos.cluster.slaves).seen_by(marathon) if mesos else None
     for position, item in enumerate(queue):
         name, count, delay = item["app"]["id"], item["count"], item["delay"]["timeLeftSeconds"]
@@ -126,7 +126,7 @@ def reason_to_wait(app: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], s
 def marathon_events(
     marathon: Marathon, publish: Publish[Sequence[MarathonEvent]], events: deque[MarathonEvent]
 ) -> None:
-    """Publish the events of Marathon's event bus as they happen, newest first, until the connection ends."""
+    """Add each event of Marathon's bus to the front of `events`, and publish them all, until the connection ends."""
     for content in marathon.events():
         if content is not None:
             events.appendleft(event_of(content))
@@ -138,7 +138,7 @@ _SUBJECTS = ("appId", "app_id", "runSpecId", "id")
 
 
 def event_of(content: Mapping[str, Any]) -> MarathonEvent:
-    """Return an event of Marathon's event bus. Its timestamp is in ISO 8601 (Marathon's documentation, 'Event Bus')."""
+    """Parse an event of Marathon's event bus. Its timestamp is in ISO 8601 (Marathon's documentation, 'Event Bus')."""
     plan = content.get("plan") or {}
     target = content.get("appDefinition") or {}
     app = next((str(content[name]) for name in _SUBJECTS if str(content.get(name, "")).startswith("/")), "")
@@ -162,7 +162,7 @@ def event_of(content: Mapping[str, Any]) -> MarathonEvent:
 
 
 def docker_containers(hosts: Hosts) -> Containers:
-    """List the running containers of each host."""
+    """Ask each host over SSH, and return the running containers and the errors of the hosts that failed."""
     from runbook.services.docker.client import container_records, containers_on, problems
 
     answers = hosts.examine(containers_on)
@@ -171,7 +171,7 @@ def docker_containers(hosts: Hosts) -> Containers:
 
 
 def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -> None:
-    """Publish the names of all repositories, then their sizes and newest images as they are read."""
+    """Publish the names of all repositories, then the details of the first `REPOSITORIES` as they are read."""
     records = {name: RepositoryRecord(name) for name in registry.repositories()}
     publish(tuple(records.values()))
     progress = Throttle(1.0)

@@ -156,12 +156,13 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
 
 
 def app_state(app: AnyApp, waiting: bool = False) -> str:
-    """Return the state of an app as `status` does. `waiting`: it is in the launch queue, which was read later."""
+    """Return an app's state as `runbook status` names it; `waiting` instead of `running` if it is in the queue."""
     state = completeness.app_state(app)
     return "waiting" if waiting and state == "running" else state
 
 
 def _describe_failure(failure: Mapping[str, Any] | None) -> str:
+    """Return the time, state and masked message of Marathon's `lastTaskFailure`; empty if there is none."""
     if not failure:
         return ""
     when = _shorten_iso_time(failure.get("timestamp"))
@@ -271,7 +272,7 @@ def event_columns(labels: Labels) -> Sequence[Column]:
 
 
 def event_rows(events: Sequence[MarathonEvent]) -> Sequence[Row]:
-    """Return a row for each event, the last one first."""
+    """Return a row for each event, in the given order."""
     return [(str(place), item.time, item.kind, item.app, item.text) for place, item in enumerate(events)]
 
 

@@ -98,7 +98,9 @@ class DataTable(anywidget.AnyWidget):
             self._show_page()
 
     def handle(self, request: dict[str, Any]) -> None:
-        """Handle a request of the browser: `query`, `start`, `sort` (the position of a column) or `selected`."""
+        """Apply a request of the browser, and send the new page: `query`, `start`, `sort` (the position of a column,
+        reversed if it is repeated) or `selected`, which also calls the table's callback.
+        """
         with self._lock:
             if "query" in request:
                 self._words, self._start = str(request["query"]).lower().split(), 0

@@ -24,7 +24,7 @@ _NBSP = "\N{NO-BREAK SPACE}"  # browsers collapse ordinary spaces in the options
 
 
 def catalog(state: CatalogState, result: str) -> Markup:
-    """Return the result of the search, and what was searched."""
+    """Return the status line as HTML: `result`, and how many repositories were read, and when."""
     count = plural(len(state.names), "repository", "repositories")
     if state.error is not None:
         searched = f"could not read the whole catalog: {count} known"
@@ -40,7 +40,7 @@ def catalog(state: CatalogState, result: str) -> Markup:
 
 
 def repository_heading(content: RepositoryContent | None, reading: bool) -> Markup:
-    """Return the name of the selected repository and the number of its tags."""
+    """Return HTML with the repository's name and its numbers of tags and of read manifests; without one, a prompt."""
     if content is None:
         return section("Tags") + quiet("Select a repository.")
     text = "reading …" if reading and not content.tags else plural(len(content.tags), "tag")
@@ -73,7 +73,7 @@ def _format_tag_line(tag: str, digest: str, size: str, layers: str, created: str
 
 
 def image(content: RepositoryContent, tag: str) -> Markup:
-    """Return the details of a tag's image."""
+    """Return HTML with the details and layers of a tag's image; or its error, or `reading …` if it is not read yet."""
     if tag in content.errors:
         return error(content.errors[tag])
     manifest, config = content.manifests.get(tag), content.config(tag)

@@ -196,6 +196,7 @@ class ConsolePage:
             self._state.value = markup.catalog(self._index.state, summary)
 
     def _on_select_result(self, result: SearchResult) -> None:
+        """Open the repository of a search result. If it is open already, only select the result's tag, if any."""
         if self._content is None or self._content.name != result.repository:
             self._open_repository(result.repository, result.reference)
         elif result.reference is not None:
@@ -204,7 +205,7 @@ class ConsolePage:
     # the selected repository
 
     def _open_repository(self, name: str, reference: str | None = None) -> None:
-        """Read a repository again and show it. `reference` is the tag or digest to select."""
+        """Show a repository, and start reading it in the background. `reference` is the tag or digest to select."""
         with self._lock:
             self._error.value = ""
             self._content = content = RepositoryContent(name)
@@ -250,6 +251,7 @@ class ConsolePage:
         self._on_content_change(content)
 
     def _on_content_change(self, content: RepositoryContent) -> None:
+        """Redraw the tags and the image, unless another repository was opened meanwhile."""
         with self._lock:
             if content is self._content:
                 self._tags.fill(content.tags, self._tag, stay=True)
@@ -265,6 +267,7 @@ class ConsolePage:
         return markup.tag_row(self._content, tag) if self._content is not None else tag
 
     def _show_repository(self) -> None:
+        """Redraw the heading and the selected image, and show and enable only the widgets that apply."""
         content, tag = self._content, self._tag
         self._repository_heading.value = markup.repository_heading(content, self._reading)
         self._image.value = markup.image(content, tag) if content is not None and tag is not None else ""
@@ -319,6 +322,7 @@ class ConsolePage:
         self.show_session()
 
     def _open_form(self) -> None:
+        """Show the form for a new tag, reset to the open repository, and dismiss the last action's result."""
         with self._lock:
             if self._content is not None:
                 self._target_repository.value, self._target_tag.value = self._content.name, ""
@@ -335,6 +339,7 @@ class ConsolePage:
             self._enable_widgets()
 
     def _enable_widgets(self) -> None:
+        """Disable the actions while one runs, and all controls once the session has ended; enable the others."""
         session = self._session
         for widget in (self._delete, self._retag, self._collect, self._untagged):
             widget.disabled = session.busy or session.closed

@@ -109,7 +109,9 @@ class CatalogIndex:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def read(self, token: CancelToken) -> None:
-        """Read the catalog. The names from an earlier reading stay in use until the new ones are complete."""
+        """Forget the cached tags, and read the registry's catalog, or its error, into `state`. The names from an
+        earlier reading stay in use until the new ones are complete.
+        """
         self.forget_tags()
         self._added.clear()
         first_time = self.state.read_at is None

@@ -14,7 +14,9 @@ from runbook.secrets import mask
 
 
 def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) -> FileMarks:
-    """Return the marks of the files that a step writes or watches, and of all that its running daemon would read."""
+    """Return the marks of the files that a step writes or watches, and of all that its running daemon would read. This
+    may fetch facts from the host.
+    """
     if host is None:
         return {}
     paths = step.touches | step.activates
@@ -23,7 +25,7 @@ def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) 
 
 
 def _read_daemon_marks(step: Step, host: HostFacts) -> FileMarks:
-    """Return the marks of the files that a restart would load, and their list, which reveals added files."""
+    """Fetch the marks of the files that a restart would load, and their list; empty if the step is no daemon."""
     daemon = as_daemon(step)
     try:
         paths = daemon.files_at_restart(host) if daemon else ()
@@ -39,7 +41,7 @@ def _read_daemon_marks(step: Step, host: HostFacts) -> FileMarks:
 
 
 def _expand_directories(host: HostFacts, paths: Iterable[str]) -> set[str]:
-    """Return the paths, and those of the entries of the directories among them."""
+    """Return the paths, and the entries of the directories among them, which are fetched from the host."""
     statuses = [PathStatus(path) for path in paths]
     host.load(statuses)
     found = (answer.value for fact in statuses if isinstance(answer := host[fact], Found))
@@ -57,7 +59,9 @@ def read_marks(host: HostFacts, paths: Iterable[str]) -> FileMarks:
 
 
 def _compute_marks(host: HostFacts, facts: Iterable[FileText | PathStatus], contents: bool) -> FileMarks:
-    """Return for each file a hash with its time and, with `contents`, one of its content unless it has a secret."""
+    """Return for each file a hash of its mode, owner and time, or `absent`. With `contents`, add a hash of its text,
+    unless that has a secret. Directories and unknown files are left out.
+    """
     marks: dict[str, list[str]] = {}
     for fact in facts:
         match host[fact]:

@@ -93,7 +93,9 @@ class CallGuards:
         self.rules: dict[Role, DaemonRules] = {}
 
     def guarded(self, host: HostParameters, step: Step, facts: HostFacts) -> Step:
-        """Return `step` with the guards that it lacks according to `facts`; otherwise `step` itself."""
+        """Return `step` wrapped in the guards of a daemon that it may disturb, whose rules are then added to `rules`.
+        If `facts` show no such daemon on this host, return `step` itself.
+        """
         roles = unguarded_roles_of(step, self._site, facts)
         role = next((role for role in roles if role in host.roles), None)
         if roles == ("mesos_master",) and self._site.having("mesos_master"):
@@ -130,6 +132,7 @@ class CallGuards:
         return self._check_each_daemon(host, lambda rules: rules.works(host))
 
     def _check_each_daemon(self, host: HostParameters, check: Callable[[DaemonRules], CheckOutcome]) -> CheckOutcome:
+        """Run `check` for each of these daemons that the host has. Return the first failure, or else a success."""
         outcome = CheckOutcome(True, f"{host.name} has none of the daemons")
         for role in sorted(self.rules.keys() & set(host.roles)):
             if not (outcome := check(self.rules[role])).holds:

@@ -14,21 +14,21 @@ from runbook.views.changes import is_idle as is_idle
 
 
 def unknown_until(earlier: str, currently: str) -> str:
-    """Return the summary. `earlier` is the label of that step; `currently` is the present difference, if any."""
+    """Return the summary of a step that depends on the step `earlier`, with its present difference, if any."""
     ending = f"(currently: {currently})" if currently else IDLE
     return f"unknown until '{earlier}' is applied {ending}"
 
 
 def limit_of_rollback(step: Step, change: Change, facts: HostFacts, earlier: Sequence[tuple[Step, Change]]) -> str:
-    """Return what a plan must add about a change that cannot be rolled back whole; otherwise an empty text.
+    """Return why a change could not be rolled back, or which earlier steps a rollback would not undo; else empty.
 
     `earlier` has the changes before it on its host. A first start needs no way back. Raises FactUnknown.
     """
     daemon = as_daemon(step)
     if daemon is None:
         return f"no rollback: {change.irreversible}" if change.irreversible and change.gates else ""
-    lasting = [other.label for other, _ in earlier if ANYTHING in other.touches]
-    if change.uncertain or not (lasting or change.irreversible or any(made.irreversible for _, made in earlier)):
+    not_undone = [other.label for other, _ in earlier if ANYTHING in other.touches]
+    if change.uncertain or not (not_undone or change.irreversible or any(made.irreversible for _, made in earlier)):
         return ""
     current = daemon.read_daemon(facts)
     if not current.instance:
@@ -36,4 +36,4 @@ def limit_of_rollback(step: Step, change: Change, facts: HostFacts, earlier: Seq
     of_files = (made.irreversible for other, made in earlier if current.reads(other.rewrites(made)))
     if cause := why_irreversible(change, of_files):
         return f"no rollback: {cause}"
-    return f"a rollback does not undo {', '.join(lasting)}" if lasting else ""
+    return f"a rollback does not undo {', '.join(not_undone)}" if not_undone else ""

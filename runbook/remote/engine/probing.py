@@ -86,7 +86,9 @@ def _as_state(host: HostFacts) -> Iterator[ProbedState]:
 
 
 def host_of(state: str) -> HostFacts:
-    """Return the facts in the `state` of a step. For plain text outside of a plan, each fact raises StepFailed."""
+    """Return the host's facts that `state` carries, or else those set by `planning_on`. Without either, return facts
+    that raise StepFailed when they are asked.
+    """
     host = state.host if isinstance(state, ProbedState) else _planning.get()
     if host is None:
         host = HostFacts(_refuse_to_fetch)
@@ -98,7 +100,7 @@ def _refuse_to_fetch(batches: object) -> NoReturn:
 
 
 def state_on(host: HostFacts, step: Step) -> ProbedState:
-    """Return the state of a step that has no probe, to plan it without the engine."""
+    """Fetch a step's facts, and return the state to plan it without the engine. Raises ValueError for a probe."""
     if step.probe() != NO_PROBE:
         raise ValueError(f"'{step.label}' has a probe: give the step to `Hosts.apply`")
     host.load(step.needed_facts)

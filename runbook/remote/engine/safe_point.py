@@ -38,7 +38,7 @@ class Interruption:
 
     @property
     def is_requested(self) -> bool:
-        """Whether the operator has interrupted the run."""
+        """Whether the operator has interrupted the run. Asks `is_stopping`, and keeps a yes in `is_noted`."""
         self.is_noted = self.is_noted or self.is_stopping()
         return self.is_noted
 
@@ -53,7 +53,7 @@ _running: Interruption | None = None
 
 
 def request_stop() -> bool:
-    """For the handlers of other signals than SIGINT: `note` the request, and return whether they may interrupt.
+    """Mark the running call as interrupted, and return whether a handler of SIGTERM or SIGHUP may raise now.
 
     They may not while other code has taken over SIGINT, which is how it protects its work.
     """

@@ -179,7 +179,9 @@ class StepRun:
         return status, self.change.summary, self.change.diff
 
     def given_up(self, reason: str, hint: str | None = None) -> tuple[str, str]:
-        """Return the summary and diff for a step that did not succeed. They show a change that was `cut_off`."""
+        """Return the summary and diff for a step that did not succeed. If its script was `cut_off`, the summary warns
+        that the host may have changed; otherwise the diff is empty.
+        """
         if self.cut_off and self.attempted:
             return str(RunbookError(f"{reason}; {MAY_HAVE_CHANGED}", hint)), self.attempted.diff
         return str(RunbookError(reason, hint)), ""

@@ -85,7 +85,7 @@ def _roll_back_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator
 
 
 def _select_untried_writes(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[UnprovedWrite]:
-    """Return a daemon's unconfirmed writes, except those with which another daemon was already restarted."""
+    """Return a daemon's unconfirmed writes that this run may undo; not those that another restart has begun to use."""
     state = undo[run.host]
     others = (restart.former for restart in state.restarts if restart.has_begun and restart.label != daemon.label)
     in_use = state.read_by(*others)
@@ -103,13 +103,13 @@ def _roll_back_daemon_files(
 ) -> Iterator[Note]:
     """Restore the files that a running daemon has not loaded, update the host's state file, and yield notes."""
     facts = run.read_for(daemon)
-    now, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
+    reading, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
     is_restarting = restart and restart.has_begun and not restart.is_foreign_to(run.record)
-    if not now.instance or (restart and is_restarting and restart.former.instance == now.instance):
+    if not reading.instance or (restart and is_restarting and restart.former.instance == reading.instance):
         return  # a first installation, or a restart that may still happen
-    loaded = read_loaded(undo[run.host], daemon.label, now, facts)
+    loaded = read_loaded(undo[run.host], daemon.label, reading, facts)
     writes = [write for write in writes if write not in loaded]
-    steps = way_back(undo[run.host], writes, partial(_build_oldest_rollback_step, daemon, now, facts), run.record)
+    steps = way_back(undo[run.host], writes, partial(_build_oldest_rollback_step, daemon, reading, facts), run.record)
     if not steps:
         return
     emit(event="rollback", host=run.host)
@@ -131,7 +131,9 @@ def _roll_back_daemon_files(
 def _build_oldest_rollback_step(
     daemon: Restartable, now: DaemonReading, facts: HostFacts, file: KeptFile
 ) -> FormerFile:
-    """Return the step that undoes the first write of a file, without restoring drift that the writes repaired."""
+    """Return the step that undoes the first write of a file. It keeps the new file if the former one had settings that
+    the daemon never loaded (drift), and the writes have repaired them.
+    """
     if file.drift is None:
         return FormerFile(file, in_force_at=now.started or math.inf)
     is_repaired = not set(file.drift) <= daemon.drift_in(facts, file.path).keys()

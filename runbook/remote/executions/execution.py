@@ -18,7 +18,7 @@ PLANNED, SENT, RETURNED = "would_send", "sent", "returned"
 
 
 def marked(script: str) -> str:
-    """Return a script that has `MAIN`, so that its lines can be found after others were put before them."""
+    """Return the script with the comment `MAIN` put first, unless it has one, so that `main_lines` finds its start."""
     return script if MAIN in script else f"{MAIN}{script}"
 
 
@@ -74,7 +74,7 @@ class Execution:
 
     @property
     def main_lines(self) -> list[str]:
-        """The lines that make the change."""
+        """The lines that make the change: a script's marked commands, a request's first line, or all of the SQL."""
         if self.language is Language.SCRIPT:
             return main_lines(self.text)
         lines = self.text.splitlines()
@@ -97,7 +97,7 @@ class Execution:
         return self.status < 400 if self.language is Language.REQUEST else self.status == 0
 
     def row(self) -> dict[str, object]:
-        """Return it as JSON values."""
+        """Return the execution as JSON values, with its verdict as `result`."""
         result = {"result": self.verdict, "status": self.status, "output": self.output}
         return {
             "time": self.time,

@@ -61,14 +61,14 @@ def hosts_named(site: Site, names: str | Iterable[str]) -> list[str]:
 
 
 def announce(script: str, hosts: list[str]) -> None:
-    """Note a command that is about to run, and forget the facts that it may outdate. Raises RecordError."""
+    """Record a warning that an operator's script may change `hosts`, and empty the fact cache. Raises RecordError."""
     require_fresh_facts()
     text = f"a command of the operator may have changed {first(hosts, 20)}: {_abridge_script(script)}"
     emit(**Note.warning(text).event(), own_command=True)
 
 
 def answers(script: str, outputs: Mapping[str, tuple[int | None, str]]) -> Table:
-    """Return a row for each different answer. `outputs` has the exit status and the output of each host."""
+    """Return a table with a row for each distinct exit status and output in `outputs`, with its hosts, masked."""
     import pandas as pd
 
     from runbook.views.tables import Table

@@ -35,7 +35,7 @@ class NewExecution(Execution):
         self._emit_event(RETURNED, status=None, output=self.output, ran=False)
 
     def record(self) -> Self:
-        """Record its text, and return it."""
+        """Write the text to the journal as planned or as sent, and return this execution."""
         kind = PLANNED if self.stage is ExecutionStage.PLANNED else SENT
         self._emit_event(kind, text=self.text, language=self.language.value)
         return self
@@ -67,7 +67,7 @@ class StepRequests:
 
     @contextmanager
     def collecting(self) -> Iterator[None]:
-        """Attribute the requests of this thread to the step."""
+        """During the `with` block, record this thread's requests under the step's label, and in `executions`."""
         token = _collecting.set(self)
         try:
             yield

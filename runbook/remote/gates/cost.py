@@ -58,7 +58,7 @@ class GateCost:
 
     @classmethod
     def of(cls, question: str, rows: Sequence[Row], tasks: Iterable[AffectedTask] = ()) -> Self:
-        """Sum up the table of a gate, and further `tasks`. A row with a cell `task` counts as a task."""
+        """Return the cost of a gate's table: equal rows merged across hosts, task rows and `tasks` counted by app."""
         hosts: dict[str, list[str]] = {}
         affected = list(tasks)
         for row in rows:
@@ -83,7 +83,7 @@ class GateCost:
         return cls.of(gate.get("question", ""), rows)
 
     def among(self, totals: Mapping[str, int]) -> Self:
-        """Return the cost with the number of all tasks of each app."""
+        """Return a copy in which each app's `total` is its number of tasks in `totals`, or None."""
         return replace(self, apps=[replace(app, total=totals.get(app.name)) for app in self.apps])
 
 
@@ -95,6 +95,7 @@ def _parse_task_row(row: Row) -> AffectedTask:
 
 
 def _describe_row(row: Row, *left_out: str) -> str:
+    """Return a table row as one masked text: `step: consequence`, or else its cells except those `left_out`."""
     if set(row) == set(STEP_COLUMNS):
         return f"{mask_message(row['step'])}: {mask_message(row['consequence'])}"
     cells = {name: mask_message(cell) for name, cell in row.items() if cell and name not in left_out}

@@ -69,7 +69,9 @@ class CostText:
             yield Line(f"and {more:,} more: {self.rest}", depth)
 
     def _format_apps(self, apps: Sequence[AppCost]) -> Iterator[Line]:
-        """Yield lines for the apps with data, then for unknown tasks, then for the apps that lose the largest share."""
+        """Yield a line for each app with data, then for the others by the share of tasks that they lose, unknown apps
+        first. Unless `verbose`, more than `STATELESS` of the others are summed up.
+        """
         yield from (Line(self._describe_app(app), 2, "bold") for app in apps if app.data)
         stateless = sorted(
             (app for app in apps if not app.data), key=lambda app: (bool(app.name), -_compute_share(app))
@@ -95,17 +97,17 @@ class CostText:
 
     def _describe_app(self, app: AppCost) -> str:
         """Return one line with an app's or container's affected tasks, hosts, data and fate."""
-        named = ", ".join if self.verbose else some
+        join_names = ", ".join if self.verbose else some
         if app.is_container:
             text = f"container {app.name}"
         elif app.name:
             text = f"{app.name}: {_format_task_count(app)}"
         else:
-            text = f"{plural(app.count, 'task')} ({named(app.ids)})"
+            text = f"{plural(app.count, 'task')} ({join_names(app.ids)})"
         if app.hosts:
             text += f" on {self.hosts(app.hosts)}"
         if app.data:
-            text += f"; data in {named(app.data)}"
+            text += f"; data in {join_names(app.data)}"
         return "; ".join(filter(None, [text, app.fate]))
 
 

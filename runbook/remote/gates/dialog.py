@@ -69,6 +69,7 @@ def ask_person(request: GateRequest, require_reason: bool, deadline: float) -> G
 
 
 def _ask_for_typed_answer(request: GateRequest, require_reason: bool) -> GateAnswer:
+    """Prompt for the gate's name and, if required, a reason. The answer approves only if both are given."""
     prompt = f"Buttons do not work in this frontend while a cell runs. Type {request.name} to approve: "
     approved = input(prompt) == request.name
     reason = input("Reason: ").strip() if approved and require_reason else ""
@@ -76,6 +77,7 @@ def _ask_for_typed_answer(request: GateRequest, require_reason: bool) -> GateAns
 
 
 def _render_request(request: GateRequest) -> str:
+    """Return a gate's question and table as HTML. If it affects apps, show its cost, and fold the table away."""
     table = "" if request.evidence is None else Table(request.evidence).static_html(RECORDED)
     table = f"<div class='runbook-gate-table'>{table}</div>"
     if not request.shown_cost.apps:

@@ -60,9 +60,9 @@ class GateRequest:
     @property
     def gates(self) -> tuple[str, ...]:
         """`name`, then all gates that it covers. The one with the most approvers decides how many are needed."""
-        named = (self.name, *self.covers)
-        lesser = (gate for name in named for gate in LESSER_GATES.get(name, ()))
-        return tuple(dict.fromkeys((*named, *lesser)))
+        own_gates = (self.name, *self.covers)
+        lesser = (gate for name in own_gates for gate in LESSER_GATES.get(name, ()))
+        return tuple(dict.fromkeys((*own_gates, *lesser)))
 
     @cached_property
     def rows(self) -> list[dict[str, str]]:

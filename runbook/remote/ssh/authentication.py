@@ -29,7 +29,7 @@ def password_hint(login: Login) -> str:
 
 
 def account_of(login: Login, transport: paramiko.Transport) -> str:
-    """Return the user and the host. A direct connection tells the IP address, which all names of a host share."""
+    """Return `user@host:port`. For a direct connection the host is its IP address, which all its names share."""
     if not login.is_direct:
         return str(login)
     address, port, *_ = transport.getpeername()
@@ -72,7 +72,9 @@ class Authentication:
             raise AuthenticationRefused(f"{login} refused the login: {_NOT_SENT_AGAIN}", password_hint(login))
 
     def authenticate(self, transport: paramiko.Transport) -> None:
-        """Log in. Raises paramiko's errors or those of this module, or AuthenticationRefused without a usable key."""
+        """Log in. A refused password is remembered, so that this command does not try it again. Raises paramiko's
+        errors or those of this module, or AuthenticationRefused without a usable key.
+        """
         if self._password is None:
             self._try_keys(transport)
             return
@@ -164,6 +166,7 @@ class _Answers:
         self._is_sent = False
 
     def __call__(self, _title: str, _instructions: str, prompts: list[tuple[str, bool]]) -> list[str]:
+        """Return the password for PAM's first hidden prompt. Raises PasswordRefused for any other question."""
         if not prompts:  # a message
             return []
         is_echoed = prompts[0][1]

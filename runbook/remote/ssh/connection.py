@@ -283,7 +283,7 @@ class Gateway:
             return connect(login, timeout, self.connection(timeout))
 
     def connection(self, timeout: float) -> fabric.Connection:
-        """Return the connection to the gateway, and open it if necessary.
+        """Return the connection to the gateway, opened if necessary. A failure is raised again for `FALSE_START` s.
 
         Raises the same errors as the function `connect`, with messages that begin with `gateway`.
         """

@@ -63,13 +63,13 @@ def measure_script(paths: Sequence[str]) -> str:
 
 
 def require_room(session: SshSession, directories: Sequence[str], cause: str) -> None:
-    """Raise HostDiskFull if nothing can be written to one of the directories. For what waits instead of failing."""
+    """Measure the directories on the host, and raise HostDiskFull if one is full. For programs that then hang."""
     if full := [room for room in _measure_free_space(session, directories) if room.is_below(_FULL)]:
         raise _build_disk_full_error(session, full, cause)
 
 
 def find_full_disk(session: SshSession, cause: str, directories: Sequence[str]) -> HostDiskFull | None:
-    """Return the error for a failed write to `directories`, if its `cause` or the host shows that a disk is full."""
+    """Measure `directories` on the host. Return HostDiskFull if one is nearly full or `cause` says so, else None."""
     rooms = _measure_free_space(session, directories)
     if full := [room for room in rooms if room.is_below(_NEARLY_FULL)]:
         return _build_disk_full_error(session, full, cause)
@@ -82,10 +82,10 @@ def explain_failure(session: SshSession, error: RunbookError) -> HostDiskFull | 
     """If `error` reports a lack of space, measure the host's disks, and return an error that names the full one."""
     if not NO_SPACE.search(error.message):
         return None
-    named = _measure_free_space(session, _PATH.findall(error.message))
+    in_message = _measure_free_space(session, _PATH.findall(error.message))
     usual = _measure_free_space(session, ("/tmp", "/var/tmp", state_path(), DOCKER_ROOT))
-    full = [room for room in (*named, *usual) if room.is_below(_NEARLY_FULL)]
-    return _build_disk_full_error(session, full or named or usual, error.message)
+    full = [room for room in (*in_message, *usual) if room.is_below(_NEARLY_FULL)]
+    return _build_disk_full_error(session, full or in_message or usual, error.message)
 
 
 @contextmanager

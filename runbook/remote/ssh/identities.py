@@ -49,23 +49,23 @@ class LoginKeys:
         with closing(_Agent(self._login.agent, self._timeout)) as agent:
             yield from self._list_keys(agent.get_keys())
 
-    def _list_keys(self, held: Sequence[AgentKey]) -> Iterator[paramiko.PKey]:
-        """Yield the agent's named keys, then its others, then keys from files. Add any failure to `unusable`."""
+    def _list_keys(self, agent_keys: Sequence[AgentKey]) -> Iterator[paramiko.PKey]:
+        """Yield the agent's configured keys, then its others, then keys from files. Add any failure to `unusable`."""
         login = self._login
-        named = (login.key,) if login.key else login.identity_files
-        files = named or tuple(Path.home() / ".ssh" / name for name in DEFAULT_KEYS)
+        configured = (login.key,) if login.key else login.identity_files
+        files = configured or tuple(Path.home() / ".ssh" / name for name in DEFAULT_KEYS)
         public = {path: _read_public_key(path) for path in files}
         beside = (Path(f"{str(path).removesuffix('.pub')}-cert.pub") for path in files)
         certificates = list(filter(None, map(self._load_certificate, (*login.certificate_files, *beside))))
-        in_agent = {_strip_certificate(key.blob) for key in held}
+        in_agent = {_strip_certificate(key.blob) for key in agent_keys}
 
-        keys = [key for blob in public.values() for key in held if blob and _strip_certificate(key.blob) == blob]
+        keys = [key for blob in public.values() for key in agent_keys if blob and _strip_certificate(key.blob) == blob]
         if login.key is None and not login.identities_only:
-            keys += [key for key in held if _strip_certificate(key.blob) not in public.values()]
+            keys += [key for key in agent_keys if _strip_certificate(key.blob) not in public.values()]
         for key in keys:
             yield from _attach_certificates(key, certificates)
         for path in files:
-            if (public[path] and public[path] in in_agent) or not (named or os.path.exists(path)):
+            if (public[path] and public[path] in in_agent) or not (configured or os.path.exists(path)):
                 continue
             try:
                 loaded = self._load_private_key(path)
@@ -106,7 +106,7 @@ class _Agent(AgentSSH):
 
 
 def _attach_certificates(key: paramiko.PKey, certificates: Sequence[PublicBlob]) -> Iterator[paramiko.PKey]:
-    """Yield a key with each of its certificates, then without one."""
+    """Yield a key with each certificate that fits it, then without one; an agent's certificate only as it is."""
     if isinstance(key, AgentKey) and key.name.endswith(CERTIFICATE):
         # Otherwise paramiko sends the plain key under the type of the certificate.
         key.inner_key = None  # type: ignore[attr-defined]

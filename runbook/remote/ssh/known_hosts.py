@@ -167,7 +167,7 @@ def _collect_entries(files: Sequence[KnownHosts], name: str) -> KnownKeys:
 
 
 def _parse_lines(text: str) -> Iterator[_Line]:
-    """Return the lines with a key. Comments, empty lines, unknown markers and keys of SSH 1 are skipped.
+    """Yield the lines with a key. Comments, empty lines, unknown markers and keys of SSH 1 are skipped.
 
     OpenSSH also skips `@revoked` if a tab follows it and a blank follows later; here such a line counts.
     """

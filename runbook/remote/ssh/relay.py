@@ -164,7 +164,7 @@ def _copy_between_hosts(upload: Upload, sender: SshSession, receiver: SshSession
 
 
 def _find_internal_login(sender: SshSession, patience: float) -> Login:
-    """Return the login by which other hosts reach the sender: this machine may use a forwarded address and port."""
+    """Return the login by which other hosts reach the sender. If its address differs, ask it for sshd's port."""
     login = sender.login
     if login.advertised is None:
         return login
@@ -182,6 +182,7 @@ def _revoke_key(sender: SshSession) -> str:
 
 
 def _run_script(session: SshSession, script: str, patience: float) -> str:
+    """Run a script on a host, and return its output. Raises StepFailed with the last line of its errors."""
     piece = Piece("relay", script, subject="relay an upload", awaited="an upload from another host")
     frame = session.execute([piece], time.monotonic() + patience).frames["relay"]
     if frame.status:

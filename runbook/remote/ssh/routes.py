@@ -208,12 +208,14 @@ class _Table:
         self._gateways: dict[Login, Gateway] = {}
 
     def use(self, site: Site) -> None:
+        """Make `site` the last one used, and let its hosts replace any others with the same addresses."""
         with self._changing:
             if site is not self.sites.last:
                 hosts = {host.address: (host, site) for host in site.hosts}
                 self.sites = _Sites(site, {**self.sites.hosts, **hosts})
 
     def close(self) -> None:
+        """Close the SSH connections of all tunnels and gateways. The routes stay."""
         with self._changing:
             for tunnel in self._tunnels.values():
                 tunnel.close()
@@ -255,6 +257,7 @@ class _Table:
             return next(iter(self._list_tunnelled_hosts(sites.last)), None)
 
     def tunnel(self, host: HostParameters) -> Tunnel:
+        """Return the tunnel to a host, and add it to the table if it is new. It logs in on first use."""
         login = Login.of(host)
         with self._changing:
             log_in = partial(self._get_or_add_gateway(login.gateway).connect if login.gateway else connect, login)
@@ -275,6 +278,7 @@ class _Table:
             return self._tunnels.setdefault((name, gateway), Tunnel(name, self._get_or_add_gateway(gateway).connection))
 
     def neighbours(self, host: HostParameters, sites: _Sites) -> list[HostParameters]:
+        """Return up to `NEIGHBOURS` other tunnelled hosts of the host's site that have the same gateway."""
         _, site = sites.hosts.get(host.address, (host, sites.last))
         via = Login.of(host).gateway
         with self._changing:

@@ -190,7 +190,7 @@ class Dialogue:
         return is_taken
 
     def receive(self) -> bytes:
-        """Wait for more output. A final line break is held back until more follows. Raises StepFailed at the end."""
+        """Wait for output and return it; a final line break is held back. Raises StepFailed if the script ends."""
         chunk = bytes(self._printed)
         self._printed.clear()
         while not (chunk or self._stream.has_ended):
@@ -276,7 +276,7 @@ class _Stream:
         self._execution = recording.sending(self._session.name, self._label, script)
 
     def close(self, error: BaseException | None = None) -> None:
-        """End the script's input and output. `error` is what has ended the stream. A second call does nothing."""
+        """Close the channel, end the trace span with `error`, and record a change's exit status. Acts only once."""
         if self._is_started:
             channels.close(self._channel)
         span, self._span = self._span, None
@@ -294,7 +294,7 @@ class _Stream:
         return self.has_ended or self._is_past_output
 
     def start(self, script: str, prologue: str = "") -> paramiko.Channel:
-        """Start the script. In braces the shell reads all of it first, and never reads a command after it."""
+        """Start the script, and return its channel. It is in braces, so the shell reads all of it and nothing more."""
         text = compose([Piece("0", script)], self._marker, BEATING + prologue)
         self._channel = self._session.start(f"{{\n{text}}}\n", time.monotonic() + max(self._silence, _START))
         self._is_started = True
@@ -311,7 +311,9 @@ class _Stream:
                 self._active = time.monotonic()  # the reader's time is not the script's silence
 
     def receive(self, *, wait: bool) -> bytes:
-        """Return the output of the piece that has arrived, which may be none. Raises HostTimeout, HostUnreachable."""
+        """Return the piece's output that has arrived, which may be none; with `wait`, then pause up to a second. Store
+        its standard error, set `has_ended`, and call `on_stall` if due. Raises HostTimeout and HostUnreachable.
+        """
         channel = self._channel
         is_last = channel.eof_received or channel.closed
         try:
@@ -406,7 +408,7 @@ class _Stream:
             emit_progress(step, host=self._session.name, done=done, total=self._total, unit="bytes")
 
     def conclude(self) -> None:
-        """Raise an error unless the script ran to its end and succeeded."""
+        """Store the script's exit status; raise unless it is 0. After a lack of space, measure the host's disks."""
         reader = TranscriptReader(self._marker)
         reader.feed("out", self._framing.text())
         reader.feed("err", self._errors.text())

@@ -101,6 +101,7 @@ def _unlocked(content: bytes, passphrase: str) -> paramiko.PKey | None:
 
 @cached_until_modified
 def _private_key(path: Path) -> paramiko.PKey:
+    """Read a private key without a passphrase; an RSA key can also sign with SHA-1. Raises TypeError if it has one."""
     content = read_regular(path, LONGEST_KEY)  # paramiko would wait for a FIFO, and read a device for ever
     try:
         key: paramiko.PKey = paramiko.PKey.from_path(path)
@@ -208,7 +209,9 @@ class Transport(paramiko.Transport):
         return cast(_Packetizer, self.packetizer).silent_rounds == 0
 
     def _send_keepalive(self, limit: float) -> None:
-        """Runs in the thread of the connection, at most every IDLE seconds. An error there ends the connection."""
+        """Send a keepalive request and count it, or raise EOFError after `limit` seconds without an answer. During a
+        transfer the limit is at least `OUTAGE`. This runs in the connection's thread, so the error ends the connection.
+        """
         packetizer = cast(_Packetizer, self.packetizer)
         if self.carries_transfer:
             limit = max(limit, OUTAGE)
@@ -254,6 +257,7 @@ class Transport(paramiko.Transport):
         return number
 
     def _parse_channel_open_failure(self, message: paramiko.Message) -> None:
+        """Keep the server's code and reason in `_refusals` for `open_channel`, then let paramiko handle the message."""
         number, code, text = message.get_int(), message.get_int(), message.get_text()
         text = text or paramiko.common.CONNECTION_FAILED_CODE.get(code, "no reason given")
         self._refusals[number] = paramiko.ChannelException(code, text)
@@ -311,12 +315,14 @@ class Transport(paramiko.Transport):
         """Ignore a debug message, of which OpenSSH sends two at a login. paramiko formats them byte by byte."""
 
     def _parse_disconnect(self, message: paramiko.Message) -> None:
+        """Keep the server's reason in `farewell`, then let paramiko handle the message."""
         message.get_int()
         self.farewell = message.get_text()
         message.rewind()
         super()._parse_disconnect(message)  # type: ignore[misc]  # missing in its types
 
     def get_exception(self) -> Exception | None:
+        """Return the error that ended the connection's thread, or None. An unexpected one becomes an SSHException."""
         error: Exception | None = super().get_exception()
         if error is None or isinstance(error, channels.BROKEN):
             return error
