@@ -46,10 +46,10 @@ docker cp -L "$1:$2" - | base64"""
             with tarfile.open(fileobj=io.BytesIO(base64.b64decode(fetched.out))) as archive:
                 content = archive.extractfile(archive.getmembers()[0])
                 if content is None:
-                    raise ValueError("it is not a regular file")
+                    raise ValueError(f"{self.path} in the container is not a regular file")
                 return ContainerText(content.read().decode("utf-8", "replace"))
         except tarfile.TarError as error:
-            raise ValueError("the output is no archive") from error
+            raise ValueError("the output of `docker cp` is not a tar archive") from error
 
 
 @dataclass(frozen=True)
@@ -72,7 +72,7 @@ id=$1; shift
         """Return the paths that `docker diff` lists as added or changed. Raises ValueError without the end marker."""
         *lines, end = fetched.out.splitlines()
         if end != "end":
-            raise ValueError("the output is incomplete")
+            raise ValueError("`docker diff` failed, or its output was cut")
         return frozenset(line[2:] for line in lines)
 
 
@@ -95,5 +95,5 @@ echo "end $?\""""
         has_links = any("/link:" in line for line in lines)  # grep's status is 1 if it finds none
         is_whole = (top, end) == (".", "end 0" if has_links else "end 1") and not fetched.err
         if not is_whole or not all(line.startswith("./") for line in lines):
-            raise ValueError("the output is incomplete")
+            raise ValueError(f"find or grep failed below {self.directory}, or their output was cut")
         return frozenset(lines)

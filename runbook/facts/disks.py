@@ -118,7 +118,7 @@ case $? in (0|124) exit 0;; (*) exit 1;; esac"""
         """Return the bytes of each listed file by its path. Raises ValueError if none is listed."""
         rows = [row.split("\t", 1) for row in fetched.out.split("\n") if row]
         if not rows:  # the search may have been cut short, so this proves nothing
-            raise ValueError("no file is listed")
+            raise ValueError(f"find listed no file larger than {self.kilobytes} kB within 3 s")
         return {path: int(kilobytes) * 1024 for kilobytes, path in rows}
 
 

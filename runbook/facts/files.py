@@ -246,5 +246,5 @@ for path in "$1" "$1"/*; do [ ! -e "$path" ] || echo "$(stat -c %C "$path") $pat
         labels = {path: label for label, path in (line.split(" ", 1) for line in lines)}
         is_valid = all(label == "?" or label.count(":") >= 2 for label in labels.values())
         if mode not in ("Enforcing", "Permissive") or not is_valid:
-            raise ValueError("no mode or label is shown")
+            raise ValueError("getenforce printed no SELinux mode, or stat printed a malformed label")
         return labels

@@ -158,7 +158,7 @@ class FilterRules(SingleFact[FilterTable]):
         if fetched.out.strip() == "none":
             return Missing()
         if "-P INPUT " not in fetched.out:
-            raise ValueError("no policy is listed")
+            raise ValueError("iptables printed no policy for the chain INPUT")
         lines = [line for line in fetched.out.splitlines() if line.startswith(("-A ", "-P "))]
         return FilterTable(tuple(FilterRule(tuple(shlex.split(line))) for line in lines))
 

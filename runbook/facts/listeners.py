@@ -38,7 +38,7 @@ class ListeningSockets(SingleFact[tuple[ListeningSocket, ...]]):
         """Return a socket for each row that ss printed. Raises ValueError without its heading."""
         heading, *lines = fetched.out.splitlines()
         if not heading.startswith("Netid"):
-            raise ValueError("the heading is missing")
+            raise ValueError("the output of `ss -lntup` lacks its first line, which begins with `Netid`")
         return tuple(map(_parse_socket, lines))
 
 

@@ -115,7 +115,7 @@ class LogEnd(SingleFact[LogLines]):
             return Missing() if _ABSENT in fetched.err else fetched.failure(self.program)
         heading, *lines = fetched.out.splitlines()
         if not heading.startswith("==> "):
-            raise ValueError("the heading is missing")
+            raise ValueError(f"the output of `tail -v` lacks its first line, `==> {self.path} <==`")
         return LogLines(tuple(lines))
 
 
@@ -144,7 +144,7 @@ class MatchingLines(SingleFact[LogLines]):
             return fetched.failure(self.program)
         prefix = f"{self.path}:"
         if rest or not all(line.startswith(prefix) for line in lines):
-            raise ValueError("a line is not from the file")
+            raise ValueError(f"grep printed a line that is cut, or does not begin with `{prefix}`")
         return LogLines(tuple(line.removeprefix(prefix) for line in lines))
 
 

@@ -34,7 +34,7 @@ class NameAddresses(SingleFact[ResolvedName]):
             return Missing()
         lines = re.findall(r"(?m)^([0-9.]+) +STREAM\b *(\S*)", fetched.out)
         if not lines:
-            raise ValueError("no address is listed")
+            raise ValueError(f"`getent ahostsv4 {self.name}` printed no address")
         addresses, names = zip(*lines, strict=True)
         return ResolvedName(tuple(dict.fromkeys(addresses)), names[0])
 
@@ -49,7 +49,7 @@ class Interfaces(SingleFact[tuple[tuple[str, str], ...]]):
         """Return the pairs (interface, address) that `ip addr` printed. Raises ValueError if there is none."""
         pairs = re.findall(r"(?m)^\d+: +(\S+) +inet ([0-9.]+)", fetched.out)
         if not pairs:  # at least the loopback has one
-            raise ValueError("no address is listed")
+            raise ValueError("`ip -o -4 addr` printed no address")
         return tuple(pairs)
 
 

@@ -104,7 +104,7 @@ class FoundPaths:
         """Parse the output. Raises ValueError if it is incomplete."""
         *words, _ = base64.b64decode(fetched.out).split(b"\0")
         if words[-2:-1] != [LAST.encode()]:
-            raise ValueError("the output is incomplete")
+            raise ValueError(f"the output of find or grep was cut: it does not end with {LAST}")
         parts = defaultdict(list)
         for key, part in zip(words[::2], words[1::2], strict=True):
             parts[_decode_utf8(key)].append(part)

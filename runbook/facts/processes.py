@@ -116,7 +116,7 @@ class WorkingDirectories(SingleFact[tuple[str, ...]]):
         """Return the directories that readlink printed. Raises ValueError if there is none, or the output was cut."""
         *paths, end = fetched.out.splitlines()
         if end != "end" or not any(path.startswith("/") for path in paths):  # the reader has one too
-            raise ValueError("the output is incomplete")
+            raise ValueError("the output of `readlink /proc/*/cwd` was cut, or lists no directory")
         return tuple(paths)
 
 
@@ -136,7 +136,7 @@ class OpenFiles(SingleFact[int]):
             return Missing()
         names = fetched.out.split()
         if fetched.status or ".." not in names:
-            raise ValueError("the directory is not listed")
+            raise ValueError(f"ls could not list /proc/{self.pid}/fd")
         return sum(map(str.isdigit, names))
 
 

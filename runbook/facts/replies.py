@@ -56,7 +56,7 @@ timeout {WAIT} "$@"; echo "status $?"
         """Return the first line of the server's reply, or why there was none."""
         began, *lines, status = fetched.out.rstrip("\n").split("\n")
         if began != "began" or not status.startswith("status "):
-            raise ValueError("no request was sent")
+            raise ValueError(f"bash did not run the HTTP request to {self.address}:{self.port}")
         if status == "status 124":
             return Reply(error=f"no answer within {WAIT} s")
         if not lines[-1].startswith("line "):  # such as `bash: /dev/tcp/…: Connection refused`

@@ -127,7 +127,7 @@ class Uname(SingleFact[SystemName]):
         """Return the three words that `uname -nrm` printed. Raises ValueError if the second is no version."""
         hostname, kernel, machine = fetched.out.split()
         if not kernel[0].isdigit():
-            raise ValueError("the kernel has no version")
+            raise ValueError("the second word of `uname -nrm` is not a kernel version")
         return SystemName(hostname, kernel, machine)
 
 
@@ -224,7 +224,7 @@ class ProgramPath(Fact[str]):
             elif path.endswith(fact.name):
                 answers[fact] = Found(path)
             else:
-                raise ValueError("it is not the path of the program")
+                raise ValueError(f"`command -v {fact.name}` did not print the path of that program")
         return answers
 
 
@@ -279,7 +279,7 @@ class ProgramVersion(SingleFact[str]):
         if line == "none":
             return Missing()
         if not re.search(r"\d\.\d", line):
-            raise ValueError("no version is shown")
+            raise ValueError(f"the first line of `{self.name} --version` has no version number")
         return line
 
 

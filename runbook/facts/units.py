@@ -138,7 +138,7 @@ class ManagerEnvironment(SingleFact[Mapping[str, str]]):
         if fetched.status:
             return fetched.failure(_SYSTEMD)
         if not (variables := facts(fetched.out)):
-            raise ValueError("no variable is listed")
+            raise ValueError("`systemctl show-environment` printed no variable")
         return _Variables(variables)
 
 
@@ -170,7 +170,7 @@ class SystemState(SingleFact[str]):
         if state == "none":
             return Missing()
         if not re.fullmatch("initializing|starting|running|degraded|maintenance|stopping|offline|unknown", state):
-            raise ValueError("no state is shown")
+            raise ValueError("`systemctl is-system-running` printed no known state")
         return state
 
 
@@ -182,5 +182,5 @@ class FailedUnits(SingleFact[tuple[str, ...]]):
 
     def read(self, fetched: Fetched) -> tuple[str, ...]:
         if "units listed" not in fetched.out:
-            raise ValueError("the list is incomplete")
+            raise ValueError("the output of `systemctl list-units --failed` was cut before its count of units")
         return tuple(re.findall(r"(\S+) +\S+ +failed +failed\b", fetched.out))

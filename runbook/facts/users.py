@@ -68,6 +68,8 @@ exec runuser -u "$user" -- sh -c "$tests" sh "$@\""""
         """Return the paths whose test answered `no`, each once. Raises ValueError if an answer is missing."""
         *answers, end = fetched.out.split()
         if end != "end" or not {"yes", "no"}.issuperset(answers):
-            raise ValueError("the output is incomplete")
+            raise ValueError(
+                "the test of the user's access to the paths was cut, or printed other text than yes and no"
+            )
         paths = zip((*self.written, *self.readable), answers, strict=True)
         return tuple(dict.fromkeys(path for path, answer in paths if answer == "no"))

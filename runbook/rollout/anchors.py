@@ -237,7 +237,7 @@ def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
             return
         except (BadVersionError, NodeExistsError):
             continue
-    raise BadVersionError("another rollout writes to it")
+    raise BadVersionError(f"another rollout changed {path} during each of three attempts")
 
 
 # system logs

@@ -35,10 +35,17 @@ def chapter_of(notebook: Notebook) -> type[Any] | None:
             kind: type[Any] | None = getattr(_import_own_module(module, directory), name, None)
             if kind is None or not all(hasattr(kind, attribute) for attribute in _CHAPTER):
                 message = f"{module} has no chapter {name}"
-                raise ParameterError.of(notebook.path, "", message, "import a subclass of Chapter")
+                raise ParameterError.of(
+                    notebook.path,
+                    "",
+                    message,
+                    f"define {name} there as a subclass of Chapter, or correct the notebook's import",
+                )
             if kind.number != notebook.number:
                 message = f"{name} has the number {kind.number!r}, and its notebook {notebook.number!r}"
-                raise ParameterError.of(notebook.path, "", message, "change `number`, or rename the file")
+                raise ParameterError.of(
+                    notebook.path, "", message, f"change `number` in the class {name}, or rename the notebook"
+                )
             return kind
     return None
 

@@ -148,7 +148,9 @@ def _inherit_options(history: History) -> dict[str, Any]:
 def _read_history(directory: Path) -> History:
     """Return the history of a rollout's record. Raises RecordError if it does not contain the options of a rollout."""
     if not record.is_record(directory):
-        raise RecordError(f"{directory}: not a record", "name a directory below outputs/")
+        raise RecordError(
+            f"{directory}: not a record", "name a directory below outputs/; `runbook record list` shows the records"
+        )
     history = record.history_of(directory)
     if not history.options:
         reason = "left by a chapter that was opened by hand, or by an earlier version of runbook"
@@ -160,5 +162,8 @@ def _find_site_file(history: History) -> Path:
     """Return the path of the parameter file that a recorded rollout used. Raises RecordError if the file is gone."""
     path = Path(history.inputs["site_file"])
     if not path.exists():
-        raise RecordError(f"{path}: the parameter file of the rollout is missing", "name the file as SITE")
+        raise RecordError(
+            f"{path}: the parameter file of the rollout is missing",
+            "if the file was moved, give its new path as the argument SITE",
+        )
     return path

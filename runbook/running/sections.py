@@ -50,7 +50,9 @@ class SectionLog:
     def refuse_nesting(self, number: str) -> None:
         """Raise ChapterMisused if section `number` would start inside another one."""
         if self.running is not None:
-            raise ChapterMisused(f"section {number} inside section {self.running.number}: sections do not nest")
+            raise ChapterMisused(
+                f"section {number} was called inside section {self.running.number}: sections do not nest"
+            )
 
     @contextmanager
     def recording(self, section: SectionHistory, before_raising: Callable[[], None]) -> Iterator[None]:

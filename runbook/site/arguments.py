@@ -112,7 +112,7 @@ def hosts_with(role: Role | None, noun: str) -> PlainValidator:
     def validate_host_names(value: object, info: ValidationInfo) -> tuple[HostParameters, ...]:
         given, name = info.context, str(info.field_name)
         if not isinstance(given, _Given) or given.site is None:
-            raise TypeError(f"{name} names hosts: validate it with a site")
+            raise TypeError(f"{name} names hosts, so `validated` needs its argument `site`")
         known = given.site.having(role) if role else given.site.hosts
         return named_hosts(name, value, known, noun, required=name in given.required)
 

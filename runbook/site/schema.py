@@ -132,7 +132,7 @@ def _require_known_gate(name: str, info: ValidationInfo) -> str:
 
 def _refuse_built_in_gate(name: str) -> str:
     if name in GATES:
-        raise refusal(f"{name} is a gate of the runbook", "remove it here")
+        raise refusal(f"{name} is a gate of the runbook", "remove it from `own_gates`, which lists only your own gates")
     return name
 
 

@@ -82,7 +82,7 @@ class Software(msgspec.Struct, frozen=True):
         except msgspec.MsgspecError as error:
             raise ValueError(f"damaged: {error}") from error
         if contents.format != FORMAT:
-            raise ValueError(f"format {contents.format} is not known to this version")
+            raise ValueError(f"format {contents.format} is not known to this version of the runbook")
         return cls(directory, contents)
 
     def path(self, saved: SavedFile) -> Path:

@@ -387,7 +387,10 @@ def _canonicalize_hostname(options: Options) -> str:
             continue
         return f"{name}.{domain.lower()}"
     if options.word("canonicalizefallbacklocal").lower() in ("no", "false"):
-        raise directive.error(f"{name} is in none of the CanonicalDomains", "correct the name, or the domains")
+        raise directive.error(
+            f"{name} is in none of the CanonicalDomains",
+            "correct the host's name, or add its domain to CanonicalDomains",
+        )
     return name
 
 
@@ -451,7 +454,10 @@ def _read_included_files(
             try:
                 yield _read_directives(Path(name), base, depth + 1)
             except OSError as error:
-                raise directive.error(f"{name} cannot be read: {error.strerror}", "correct the file") from error
+                raise directive.error(
+                    f"{name} cannot be read: {error.strerror}",
+                    "make that file readable, or remove it from this Include",
+                ) from error
 
 
 def _flatten_includes(directives: Sequence[Directive]) -> Iterator[Directive]:
@@ -490,11 +496,13 @@ def _parse_match_criteria(directive: Directive) -> list[tuple[bool, str, str]]:
         if (name := name.lower()) not in _CRITERIA:
             raise directive.error(f"the criterion {name!r} is not supported", f"known: {', '.join(_CRITERIA)}")
         if name not in ("all", "canonical", "final") and not (argument := argument or next(words, "")):
-            raise directive.error(f"{name} has no argument", "add one after it")
+            raise directive.error(f"{name} has no argument", f"write its pattern or command after `{name}`")
         criteria.append((word.startswith("!"), name, argument))
     names = [name for _, name, _ in criteria]
     if "all" in names and (names[-1] != "all" or len(names) > 2):
-        raise directive.error("all cannot be combined with other criteria", "remove all")
+        raise directive.error(
+            "all cannot be combined with other criteria", "remove the word `all` from this Match line"
+        )
     return criteria
 
 

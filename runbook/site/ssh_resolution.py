@@ -68,7 +68,7 @@ class _Resolver:
     def _build_direct_route(self, options: Options, key: Path | None) -> Route:
         """Return the route without its jump host or proxy."""
         if (revoked := options.first("revokedhostkeys")) and revoked.words[0].lower() != "none":
-            raise revoked.error("not supported", "list these keys as @revoked in known_hosts")
+            raise revoked.error("not supported", "list these keys as @revoked in known_hosts, and remove this line")
         given = "known_hosts" in self.ssh.model_fields_set
         return Route(
             options.hostname,
@@ -157,7 +157,10 @@ def _expand_path(directive: Directive, word: str, options: Options) -> Path:
 
     def variable(reference: re.Match[str]) -> str:
         if reference[1] not in os.environ:
-            raise directive.error(f"the variable {reference[1]} is not set", "set it, or write the path")
+            raise directive.error(
+                f"the variable {reference[1]} is not set",
+                "export the variable, or write the path in this line without it",
+            )
         return os.environ[reference[1]]
 
     expanded = directive.expand(os.path.expanduser(word), options.tokens)

@@ -61,7 +61,7 @@ def _parse_day(value: object) -> date:
     try:
         return date.fromisoformat(str(value) if re.fullmatch(r"\d{4}-\d\d-\d\d", str(value), re.ASCII) else "")
     except ValueError:
-        raise refusal(f"{shortened(repr(value))} is not a date", "write it as 2026-12-31") from None
+        raise refusal(f"{shortened(repr(value))} is not a date", "write it as YYYY-MM-DD, such as 2026-12-31") from None
 
 
 def _normalize_address(text: str) -> str:

@@ -147,7 +147,12 @@ class _Builder:
         self._built.add(id(node))
         if self._aliased_values > MOST_ALIASED or self._aliased_text > LARGEST_FILE:
             message = f"aliases expand to more than {MOST_ALIASED:,} values or {LARGEST_FILE >> 20} MiB of text"
-            raise unreadable(self._file.path, node.line, message, "use fewer aliases inside anchors")
+            raise unreadable(
+                self._file.path,
+                node.line,
+                message,
+                "use fewer aliases (*NAME) inside values that have an anchor (&NAME)",
+            )
 
     def _build_mapping(self, node: MappingNode, location: Location) -> dict[str, Any]:
         """Return a mapping node as a dict. Record lines, keys without a value, and problems in the file."""

@@ -145,7 +145,9 @@ class Container(Restartable):
             raise ValueError(f"{self.name!r} is not the name of a container")
         for variable in self.environment:
             if not can_pass(variable):
-                raise ValueError(f"{variable!r} cannot be given to a container")
+                raise ValueError(
+                    f"{variable!r} cannot be given to a container: the name is invalid, or affects `docker` itself"
+                )
 
     @property
     def touches(self) -> frozenset[str]:
@@ -335,7 +337,10 @@ class Container(Restartable):
             return None
         if len(others) > 1:
             names = ", ".join(other.name for other in others)
-            raise StepFailed(f"the containers {names} hold {self._at}", "stop those that are not needed")
+            raise StepFailed(
+                f"the containers {names} hold {self._at}",
+                "stop all but one of them (docker stop NAME), then repeat this command",
+            )
         (other,) = others
         holder = Published.of(other)
         if holder.is_task or not holder.same_image(self.image, self._read_image_id(host), other.image_id):
@@ -576,7 +581,10 @@ class ServiceContainer(Container):
         """
         name = _get_container_name(inspected)
         if starters := starting_units(host, self.name):
-            raise StepFailed(f"{name} must be recreated, but {starters[0]} starts it", "edit that unit, or disable it")
+            raise StepFailed(
+                f"{name} must be recreated, but {starters[0]} starts it",
+                "make the change in that unit, or disable the unit so that the runbook can recreate the container",
+            )
         if image_config(host, inspected, self.image) is None:
             message = f"could not determine the settings of {name}: its image {inspected['Image']} cannot be inspected"
             hint = f"load that image, or discard the settings and all files inside the container: docker rm -f {name}"

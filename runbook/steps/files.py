@@ -159,7 +159,10 @@ class _FileStep(FactStep):
                 "use the path of the link's target, or remove the link",
             )
         if present is not None and present.kind != "file":
-            raise StepFailed(f"{self.path} is not a file but {present.kind}", "inspect the host; nothing was changed")
+            raise StepFailed(
+                f"{self.path} is not a file but {present.kind}",
+                "check on the host what uses it, then move it away or use another path; nothing was changed",
+            )
         if present is not None:  # a replacement could neither keep an unknown label, nor be confirmed afterwards
             host.value(WrongLabel(self.path))
         return present
@@ -459,7 +462,10 @@ class Absent(FactStep):
         if present is None or present.kind == "link":  # no program finds a file at a dangling link
             return None
         if present.kind != "file":
-            raise StepFailed(f"{self.path} is not a file", "inspect the host; nothing was changed")
+            raise StepFailed(
+                f"{self.path} is not a file",
+                "check on the host what uses it, and remove it by hand only if nothing does; nothing was changed",
+            )
         return Change("remove", f"-{self.path} (a backup is kept)\n")
 
     def script(self, change: Change) -> str:
@@ -509,7 +515,10 @@ class Directory(FactStateStep):
         if present is None:
             return compare_values({}, desired)
         if present.kind != "directory":
-            raise StepFailed(f"{self.path} exists and is not a directory", "inspect the host; nothing was changed")
+            raise StepFailed(
+                f"{self.path} exists and is not a directory",
+                "check on the host what uses it, then move it away or use another path; nothing was changed",
+            )
         return compare_values(_extract_attributes(present, desired), desired)
 
     def rewrites(self, change: Change) -> Sequence[str]:

@@ -44,7 +44,7 @@ class JsonMembers(EditedFile):
     def __post_init__(self) -> None:
         check_path(self.path)
         if twice := self.members.keys() & (self.included.keys() | self.excluded.keys()):
-            raise ValueError(f"{min(twice)!r} is set twice: as a whole and by its elements")
+            raise ValueError(f"{min(twice)!r} is set twice: in `members`, and in `included` or `excluded`")
 
     @property
     def label(self) -> str:

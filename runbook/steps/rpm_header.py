@@ -75,7 +75,7 @@ class RpmHeader:
                 for _ in range(count):
                     end = blob.index(b"\0", end) + 1
             if count < 0 or not start <= start + offset <= end <= len(blob):
-                raise ValueError("a value lies outside of the header")
+                raise ValueError(f"the RPM header is damaged: the value of tag {tag} lies outside it")
             header.values[tag] = kind, count, blob[start + offset : end]
         return header
 
@@ -94,7 +94,7 @@ class RpmHeader:
         """Return the numbers of a tag; none if the header lacks it."""
         kind, count, value = self.values.get(tag, (_INT32, 0, b""))
         if kind not in _NUMBERS:
-            raise ValueError(f"tag {tag} has no numbers")
+            raise ValueError(f"tag {tag} of the RPM header holds text, not numbers")
         return list(struct.unpack(f">{count}{_NUMBERS[kind]}", value))
 
     def strings(self, tag: int) -> list[bytes]:

@@ -301,7 +301,7 @@ class Service(_ServiceBase):
         if self.enabled and enablement in ("static", "indirect", "generated", "transient"):
             raise StepFailed(
                 f"{self.name} cannot be enabled: its unit is {enablement}",
-                "pass enabled=None, which leaves it as it is",
+                "pass enabled=None to this Service step, so that it does not change the start at boot",
             )
         return {"enabled": (enablement or "no", desired)}
 

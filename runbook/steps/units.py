@@ -36,7 +36,7 @@ class ReportOnlyStep(Step):
 
     def script(self, change: Change) -> str:
         """Raise StepFailed. The engine never calls this: a `kept` change is only reported, not applied."""
-        raise StepFailed(f"{self.label}: the runbook leaves it as is")
+        raise StepFailed(f"{self.label}: this step only reports drift, and has no script to apply")
 
 
 # the unit

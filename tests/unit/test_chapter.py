@@ -246,7 +246,7 @@ def test_wrong_order_of_calls_is_an_error(shared: Path) -> None:
     (shown,) = caught.value._render_traceback_()
     assert shown.endswith("is closed: rerun the notebook from the cell that opens the chapter")
     with (
-        pytest.raises(chapter.ChapterMisused, match=r"section 1\.2 inside section 1\.1"),
+        pytest.raises(chapter.ChapterMisused, match=r"section 1\.2 was called inside section 1\.1"),
         second.section("1.1", "Connection string"),
         second.section("1.2", "Start"),
     ):

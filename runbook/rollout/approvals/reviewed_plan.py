@@ -77,7 +77,8 @@ class ReviewedPlan:
         beside = record.parent_of(directory) / link["record"]
         if not beside.is_dir():
             raise _build_plan_error(
-                f"{beside}: the reviewed plan of this apply is missing", "name it, or a new plan, with --plan"
+                f"{beside}: the reviewed plan of this apply is missing",
+                "pass --plan with the directory to which that record was moved, or with a new plan",
             )
         return cls.of(beside)
 

@@ -95,7 +95,9 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
             files.create(path, content)
         except FileExistsError as error:
             message = f"{path}: an executed notebook already exists"
-            raise RecordError(message, "choose another output; records are never overwritten") from error
+            raise RecordError(
+                message, "choose another path for the output notebook; records are never overwritten"
+            ) from error
         self._written = True
 
 

@@ -199,7 +199,7 @@ def _read_event_number(connection: socket.socket, event: bytes) -> int:
     with connection.makefile("rb", buffering=0) as file:
         word, _, number = file.readline().partition(b" ")
     if word != event:
-        raise ConnectionResetError(f"the kernel or its server ended before it was {event.decode()}")
+        raise ConnectionResetError(f"the kernel or its fork server ended without sending `{event.decode()}`")
     return int(number)
 
 

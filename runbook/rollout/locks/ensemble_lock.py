@@ -218,7 +218,7 @@ class EnsembleLock:
         lock = client.Lock(self._path, identifier=self._holder.data())
         try:
             if not lock.acquire(timeout=patience):
-                raise ConnectionLoss("while waiting for the lock")
+                raise ConnectionLoss("the connection to ZooKeeper was lost while waiting for the lock")
         except LockTimeout:
             holder = self._read_holder(client)
             self.release()

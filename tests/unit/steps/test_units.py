@@ -181,7 +181,7 @@ def test_a_missing_package_is_no_drift_of_its_unit() -> None:
 
 
 def test_a_kept_change_has_no_script() -> None:
-    with pytest.raises(StepFailed, match="the runbook leaves it as is"):
+    with pytest.raises(StepFailed, match="only reports drift"):
         STEP.script(Change("x", kept=True))
 
 
