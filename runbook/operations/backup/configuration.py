@@ -33,6 +33,7 @@ from runbook.operations.backup.links import (
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.start_files import start_files
 from runbook.remote.diff import before_after, compare_values, unified_diff
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.ssh.shell import quote
@@ -422,11 +423,18 @@ def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
     return is_private or names_secret_file(path.name)
 
 
+class _RestoredFile(File):
+    """A file that no later rollback takes back: it has replaced damage, with which its daemon may not start."""
+
+    def rewrites(self, change: Change) -> Sequence[str]:
+        return ()
+
+
 def _build_step(place: PurePosixPath, wanted: ArchivedFile, is_secret: bool) -> File | Directory:
     mode, owner, group = (wanted.attributes[name] for name in ("mode", "owner", "group"))
     if wanted.kind == "directory":
         return Directory(str(place), mode, owner, group)
-    return File(str(place), wanted.content, mode, owner, group, secret=is_secret)
+    return _RestoredFile(str(place), wanted.content, mode, owner, group, secret=is_secret)
 
 
 def _build_difference(

@@ -18,6 +18,7 @@ from runbook.operations.backup.archives import checked
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.start_files import StartFiles, start_files
+from runbook.remote.engine import host_note
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.registry.location import RegistrySettings
@@ -102,6 +103,14 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     assert all(difference.waits for difference in plan.differences), "the steps have counted these changes"
     assert {name: (etc / name).read_text() for name in FILES} == FILES
     assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
+
+
+def test_a_later_rollback_does_not_bring_the_damage_back(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+    backup = saved(part, tmp_path / "store")
+    (etc / "mesos-master/quorum").unlink()
+    assert list(summaries(restored(part, backup)).values()) == ["create"]
+    state = host_note.read(part.hosts.reading("node1"))
+    assert state is None or state.writes == ()
 
 
 def test_a_directory_that_a_host_overrides_is_saved_in_place_of_that_of_the_site(
