@@ -17,6 +17,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from runbook._util.concurrency import poll
@@ -39,6 +40,7 @@ from runbook.services.marathon.apps.replacing import (
     require_replaceable,
     with_deployments,
     with_replacement,
+    without_deployed_tasks,
 )
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.shared_data import DataWriters
@@ -288,9 +290,12 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         change = _summarize_differences(differences)
         if change is None:
             return None
-        change = self.guarded(change, current, only_scales=only_scales(differences))
+        guard = partial(self.guarded, change, only_scales=only_scales(differences))
+        change = guard(current)
         if self.force:
             return change
+        if change.gate == CHANGE and current["deployments"]:  # the gates for data keep naming every task
+            change = guard(without_deployed_tasks(current))
         return with_replacement(change, current)
 
     def apply(self, client: Marathon, change: Change) -> AppChange:

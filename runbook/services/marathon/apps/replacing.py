@@ -41,6 +41,16 @@ def with_deployments(marathon: Marathon, app: App) -> App:
     return {**app, "deployments": [deployment for deployment in marathon.deployments() if deployment["id"] in ids]}
 
 
+def without_deployed_tasks(app: App) -> App:
+    """Return a copy of `app`, a result of `with_deployments`, without the tasks of its replaceable deployment.
+
+    The tasks of a stuck deployment come and go, so a reviewed plan that named them would never match its apply.
+    """
+    own = [deployment for deployment in app["deployments"] if not _describe_shared_lock(deployment, app)]
+    versions = {deployment["version"] for deployment in own}
+    return {**app, "tasks": [task for task in app["tasks"] if task.get("version") not in versions]}
+
+
 def with_replacement(change: Change, app: App) -> Change:
     """Return `change` with the gate `replace-deployment` if a deployment locks `app`, a result of `with_deployments`.
 
@@ -53,7 +63,9 @@ def with_replacement(change: Change, app: App) -> Change:
             continue
         text = f"cancels the unfinished {_describe_deployment(deployment)}"
         change = replace(change, consequence=change.consequence or f"{app['id']}: {change.summary}")
-        change = replace(change.with_gate(REPLACE, f"this {text}"), summary=f"{change.summary}; {text}")
+        change = replace(
+            change.with_gate(REPLACE, f"this {text}, and may end its tasks"), summary=f"{change.summary}; {text}"
+        )
         change = replace(change, actions=(*change.actions, name))
     return change
 

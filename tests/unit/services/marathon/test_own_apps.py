@@ -633,8 +633,23 @@ def test_a_plan_names_who_started_the_deployment_that_it_cancels(cluster: Cluste
     (result,) = cluster.open("plan", {"web": app()}).deploy_own_apps()
     assert f"cancels the unfinished deployment {deployment}" in result.summary
     assert (first.directory.name in result.summary, "someone else" in result.summary) == (is_ours, not is_ours)
-    assert [gate["name"] for gate in cluster.recorded("gate_expected")] == ["change-app", "replace-deployment"]
     assert cluster.changes == []
+
+
+@pytest.mark.parametrize("serving", [0, 1])
+def test_the_gates_do_not_depend_on_the_tasks_that_a_stuck_deployment_has_just_now(cluster: Cluster, serving: int):
+    cluster.has({"web": app(cmd="sever", instances=2)})
+    lock(cluster, "d0")
+    old, staging = cluster.fake.apps["/web"]["tasks"]
+    staging["version"] = cluster.fake.deployments[0]["version"] = "2030-01-01T00:00:00.000Z"
+    earlier = [old] * serving
+    asked = []
+    for tasks in (earlier, [*earlier, staging]):
+        cluster.fake.apps["/web"]["tasks"] = tasks
+        cluster.open("plan", {"web": app(instances=2)}).deploy_own_apps()
+        asked.append({gate["name"]: gate["plan"] for gate in cluster.recorded("gate_expected")})
+    assert asked[0] == asked[1]
+    assert list(asked[0]) == ["change-app"] * serving + ["replace-deployment"]
 
 
 def test_a_deployment_is_replaced_only_behind_its_own_gate(cluster: Cluster):
