@@ -12,6 +12,7 @@ from runbook._util.interactive import operator
 from runbook._util.paths import open_regular
 from runbook._util.wording import first
 from runbook.errors import COMMAND_LINE, ParameterError, RecordError
+from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.journal import Entry
 
@@ -70,6 +71,8 @@ def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[En
     oldest = f"{datetime.fromisoformat(last['time']) - RECENT:%Y%m%dT%H%M%SZ}"
     recent = (path for path in record.all_of(directory.parent) if path.name >= oldest and path != directory)
     for other in _find_unapplied_plans(filter(None, map(read, recent))):
+        if _is_empty(directory.parent / other["record"]):
+            continue
         if not site_named and other["site"] != last["site"]:
             message = (
                 f"the last plan is for {_format_sites(last)}, "
@@ -95,6 +98,14 @@ def _find_unapplied_plans(openings: Iterable[Entry]) -> Iterator[Entry]:
             applied.append(subject)
         elif opening["mode"] == "plan" and opening["operator"] == operator() and subject not in applied:
             yield opening
+
+
+def _is_empty(plan: Path) -> bool:
+    """Return whether a plan is known to have found nothing to change, so that nobody means to apply it."""
+    try:
+        return record.is_closed(plan) and record.history_of(plan).outcome is Outcome.OK
+    except RecordError:
+        return False
 
 
 def _read_first_entry(directory: Path, as_rollout: Callable[[Entry], Entry]) -> Entry:

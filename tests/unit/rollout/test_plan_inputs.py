@@ -16,7 +16,7 @@ from runbook.errors import ParameterError, RecordError
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.reviewed import as_rollout
-from runbook.records import record
+from runbook.records import closing, record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
 from runbook.rollout import loaded
@@ -27,6 +27,7 @@ from runbook.rollout.resuming import attempts as resuming
 from runbook.rollout.supervision import Terms
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, kernel_environment
+from tests.support.samples import records as samples
 from tests.unit.rollout.test_approving import Cluster
 
 HOSTS = """\
@@ -150,6 +151,7 @@ def test_a_plan_is_bound_to_the_routes(tmp_path: Path, line: str, same_operator:
         (["one plan here", "one apply here", "two plan here"], False, ""),
         (["one plan here ann@elsewhere", "two plan here"], False, ""),
         (["one plan here", "one plan other"], True, "not from this terminal"),
+        (["one empty here", "two plan here"], False, ""),
         (["one plan -"], True, "without a terminal"),
         (["one plan here", "one backup -", "two plan here"], False, "is for two, but your plan for one"),
     ],
@@ -167,10 +169,13 @@ def test_last_is_refused_if_another_plan_may_be_meant(
         last = record.begin(
             tmp_path / "outputs",
             site_in(tmp_path, name=site),
-            Mode.PLAN if mode == "plan" else Mode.APPLY,
+            Mode.PLAN if mode in ("plan", "empty") else Mode.APPLY,
             name,
             inputs,
         )
+        if mode == "empty":
+            samples.write(last, *samples.chapter("1", "ZooKeeper", Mode.PLAN, "ok"))
+            closing.close(last)
         record.release(last)
     with pytest.raises(ParameterError, match=refusal) if refusal else nullcontext():
         assert last.name in last_plan.require_plain(last, site_named=site_named)
