@@ -180,6 +180,8 @@ def explain_failure(
     )
     if cause is PULL_FAILS:
         output = message if _is_pull(message) else lines_by_cause[cause]
+        if pulled := re.search(r" pull (\S+)'", output):  # the app may name another image by now
+            values = {**values, "image": pulled[1]}
         output = output.rpartition("stderr = ")[2]  # without the command, which is long
         evidence = f"{failure['state']}: pull of {values['image']}: {output} ({failure['taskId']}){note}"
         return _find_pull_cause(output).finding(failure["host"], evidence, involves=(), severity=None, **values)

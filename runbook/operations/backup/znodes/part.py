@@ -309,7 +309,8 @@ class MarathonZnodes(RestorablePart):
             ]
         if members:
             names = ", ".join(sorted(member.decode(errors="replace") for member in members))
-            return CheckOutcome(False, f"still in the election: {names}", hint="stop these instances")
+            hint = "stop these instances; after a stop, wait some seconds until their ZooKeeper sessions expire"
+            return CheckOutcome(False, f"still in the election: {names}", hint=hint)
         return CheckOutcome(True, f"stopped on {', '.join(units)}, and no instance is in the election")
 
     def _describe_stray_instance(self, host: HostFacts) -> str:

@@ -27,6 +27,7 @@ SILENCE = 30.0
 _REQUEST, _ANSWER = struct.Struct("!iii"), struct.Struct("!iqi")
 _PING, _AUTH = -2, -4  # the numbers of these requests
 _PIECE = 1 << 16
+_CLOSING = 1.0  # seconds
 _LARGEST = 1 << 28  # an answer of another program would otherwise be taken for a length of gigabytes
 
 
@@ -87,9 +88,11 @@ class ZnodePipeline:
         return True
 
     def close(self) -> None:
+        """End the session. Wait a moment for the answer, because ZooKeeper 3.4.6 logs an error if it cannot send it."""
         with self._socket, self._file, suppress(OSError):  # otherwise the session expires; it owns no znode
-            self._socket.settimeout(0)
+            self._socket.settimeout(_CLOSING)
             self._socket.send(_frame_request(self._count + 1, CloseInstance))
+            self._file.read(_PIECE)  # the member answers, and closes the connection
 
     def _log_in(self, client: KazooClient) -> None:
         """Open the session on the connection, authenticate with the client's identities, and set the ping interval."""

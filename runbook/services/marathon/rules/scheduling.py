@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
+from datetime import datetime
 
 from runbook._util.wording import first, plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
@@ -120,7 +121,7 @@ def crowded_out(cluster: ClusterReading) -> Iterator[Finding]:
 def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
     """Find the apps whose tasks fail repeatedly, other than in drills or by the runbook's restart of Docker.
 
-    A master remembers the last 1000 ended tasks of a framework.
+    Failures before the last change of an app do not count. A master remembers the last 1000 ended tasks of a framework.
     """
     limits = cluster.limits
     failed: dict[str, list[TaskRecord]] = defaultdict(list)
@@ -134,8 +135,9 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
     frequent = [tasks for tasks in failed.values() if len(tasks) >= limits.task_failures]
     ended_by_runbook = _find_ended_by_runbook(cluster, [task for tasks in frequent for task in tasks])
     remaining = ([task for task in tasks if task not in ended_by_runbook] for tasks in frequent)
-    repeated = [tasks for tasks in remaining if tasks and len(tasks) >= limits.task_failures]
-    apps = {app.id: app for app in _list_apps(cluster)} if repeated else {}
+    apps = {app.id: app for app in _list_apps(cluster)} if frequent else {}
+    current = ([task for task in tasks if not _was_corrected(task, apps)] for tasks in remaining)
+    repeated = [tasks for tasks in current if tasks and len(tasks) >= limits.task_failures]
     for position, tasks in enumerate(sorted(repeated, key=len, reverse=True)):
         last = tasks[-1]
         evidence = f"{plural(len(tasks), 'failed task')} within {limits.task_hours:g} h, most recently"
@@ -148,6 +150,14 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
             continue
         failure = last_failure(cluster, app, 0, reads_host=position < SANDBOXES)
         yield replace(REPEATED.finding(app.id, f"{evidence} {failure.evidence}"), hint=failure.hint, measure=len(tasks))
+
+
+def _was_corrected(task: TaskRecord, apps: Mapping[str, MarathonApp]) -> bool:
+    """Return whether the definition of a failed task's app has changed since the task ended."""
+    app = apps.get(app_of_task(task.id) or "")
+    if app is None or app.changed_at is None:
+        return False
+    return (task.ended or 0.0) < datetime.fromisoformat(app.changed_at).timestamp()
 
 
 def _find_ended_by_runbook(cluster: ClusterReading, tasks: Collection[TaskRecord]) -> list[TaskRecord]:

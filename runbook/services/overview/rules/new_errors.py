@@ -51,6 +51,8 @@ _ROUTINE = "|".join(
         "Handler for [A-Z]+ [^ ]+ returned error",  # Docker has refused a request
         "exec attach failed",  # a client of `docker exec` has hung up
         "Failed to shutdown socket with fd",  # a client of Mesos has hung up
+        "NIOServerCnxn@[0-9]+. - Unexpected Exception",  # a client of ZooKeeper 3.4.6 has hung up
+        "containerd: deleting container.*no child processes",  # Docker 1.11, at the end of a container
         # Docker 1.11 tries HTTPS first, also at a registry without it (distribution/pull.go, push.go).
         "Attempting next endpoint for (pull|push) after error",
         MISSING_IMAGE.partition(":")[0],  # the runbook's own test of the way to the registry
@@ -62,8 +64,8 @@ _NUMBER = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:0x)?[0-9
 NEW_ERRORS = KnownCause(
     "daemon.new-errors",
     "a running server has logged new errors",
-    hint="read the log of {program} around these lines, and repair what still fails; the next check does not report "
-    "these errors again",
+    hint="read the log of {program} around these lines, and repair what still fails; tomorrow's check does not "
+    "report these errors again",
     source="the levels in the logs of Docker, ZooKeeper, Mesos and Marathon",
     kind=Kind.RISK,
     severity=Severity.NOTE,

@@ -245,6 +245,16 @@ def test_repeated_failures_are_measured_by_their_number(count: int, has_last_fai
     assert [finding.measure for finding in model(state, [app]).found(scheduling.repeated_failures)] == [count]
 
 
+@pytest.mark.parametrize(("seconds_after_the_change", "is_reported"), [(-3, False), (3, True)])
+def test_failures_before_an_app_was_corrected_do_not_count(seconds_after_the_change: int, is_reported: bool) -> None:
+    app = json.loads((PAYLOADS / "2016-stack" / "app-corrected.json").read_text())["app"]
+    ended = datetime.fromisoformat(app["version"]).timestamp() + seconds_after_the_change
+    failed = {"id": app["lastTaskFailure"]["taskId"], "slave_id": "S", "state": "TASK_FAILED"}
+    state = three(ended=[failed | {"statuses": [{"timestamp": ended}]}] * 34)
+    findings = model(state, [app], time=ended + 60).found(scheduling.repeated_failures)
+    assert ["pull of 198.51.100.11:8600/shop/wbe:1:" in item.evidence for item in findings] == [True] * is_reported
+
+
 def test_an_incomplete_app_is_measured_by_its_missing_instances() -> None:
     app = in_11(HELLO) | {"instances": 10, "tasks": [task(1)], "tasksRunning": 1, "healthChecks": []}
     findings = {finding.id: finding for finding in model(three(), [app]).found(app_rules.tasks)}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,7 @@ from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import add_container, running_docker
 from tests.support.models.host import ModelHost
-from tests.support.paths import CHECKOUT
+from tests.support.paths import CHECKOUT, PAYLOADS
 
 SITE = Site.parse("name: x\nhosts: [{name: node1, address: 198.51.100.11, roles: [docker]}]", Path("x.yml"))
 RULE = next(rule for rule in RULES if rule.area is Area.DOCKER)
@@ -76,6 +77,17 @@ def test_a_server_that_is_down_keeps_its_known_errors() -> None:
 )
 def test_the_level_of_a_line_decides(line: str, is_error: bool) -> None:
     assert bool(ServerLog("server", [line], "").index_errors()) is is_error
+
+
+def test_healthy_days_of_the_2016_stack_have_no_errors_but_two_mistyped_pulls() -> None:
+    with tarfile.open(PAYLOADS / "2016-stack" / "healthy-days.tar.xz") as archive:
+        logs = {name: archive.extractfile(name).read().decode() for name in archive.getnames()}
+    del logs["node1-registry.log"]  # the check does not read it
+    errors = [line for log in logs.values() for line in ServerLog("", log.splitlines(), "").index_errors().values()]
+    assert [line.rpartition("Error: ")[2] for line in errors] == [
+        'image shop/web not found"',
+        'image no/such not found"',
+    ]
 
 
 def test_the_errors_of_mysql_are_warnings() -> None:
