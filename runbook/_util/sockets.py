@@ -31,7 +31,7 @@ def root(below: str) -> Path:
     raise RunbookError(
         f"no directory for Unix sockets: their paths are limited to {LIMIT} bytes, and "
         f"{', '.join(map(str, candidates))} are too long or not writable",
-        "set TMPDIR to a short path of a writable directory",
+        "set TMPDIR to a writable directory with a short path",
     )
 
 

@@ -135,14 +135,14 @@ def backup_prune(
 
     if accepted:
         if keep or damaged or last_copies or any(value is not None for value in options.values()):
-            raise click.UsageError("--accept-loss removes nothing: prune with a second command")
+            raise click.UsageError("--accept-loss removes nothing: run it without the options for pruning, then prune")
         _accept_losses(Store.open(directory), accepted, dry_run=dry_run, as_json=as_json)
         return
     rules = _merge_keep_rules(options)
     if keep is None and not policy.rules_of(rules):
         raise click.UsageError("Missing option '--keep', --keep-daily or another rule; or set backups.keep in SITE.")
     if as_json and not (yes or dry_run):
-        raise click.UsageError("--json asks no question: add --yes or --dry-run")
+        raise click.UsageError("with --json, the removal cannot be confirmed at a prompt: add --yes or --dry-run")
     store = Store.open(directory)
     pruning = _decide_pruning(store, rules, keep, damaged=damaged, last_copies=last_copies)
     if as_json:
@@ -213,7 +213,7 @@ def _decide_pruning(
 
     readable, unreadable = backups_in(store)
     if unreadable and not damaged:
-        raise BackupError(next(iter(unreadable.values())).message, "add --damaged to remove it too")
+        raise BackupError(next(iter(unreadable.values())).message, "add --damaged to remove this unreadable backup too")
     retention = store.retention(readable, _read_volatile())
     reasons = policy.selected(readable, rules)
     for item in readable:

@@ -326,7 +326,7 @@ def fleet_show(ctx: click.Context, reference: str, site: str | None, outputs: Pa
     from runbook.fleet.order import require_site
 
     if site is not None and as_json:
-        raise click.UsageError("--json has the details of all sites: remove --site")
+        raise click.UsageError("--json always prints all sites in full: remove --site")
     run = FleetRun.find(reference, outputs or "outputs")
     history = run.history()
     if site is None:

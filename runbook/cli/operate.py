@@ -50,7 +50,7 @@ def _parse_value(name: str, text: str, default: object) -> Any:
     try:
         value = YAML(typ="safe").load(text)
     except (YAMLError, ValueError) as error:
-        raise click.BadParameter(f"{name}: not a value in YAML: {text!r}", param_hint="'-p'") from error
+        raise click.BadParameter(f"{name}: not valid YAML: {text!r}", param_hint="'-p'") from error
     if isinstance(value, list | dict):
         _refuse_cut_values(name, text)
     return text if isinstance(value, date) else value  # a notebook gets times as texts

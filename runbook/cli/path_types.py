@@ -27,7 +27,10 @@ class PathType(click.Path):
     def _parse_path(self, text: str) -> Path:
         """Return the path with `~` expanded. Raises BadParameter if it is not local, or a literal `~…` exists."""
         if text.startswith("~") and os.path.lexists(text):
-            raise click.BadParameter(f"{text!r} is ambiguous\n  hint: write the full path. {where_written(Path(text))}")
+            raise click.BadParameter(
+                f"{text!r} is ambiguous: a path that begins with a literal ~ exists here\n"
+                f"  hint: write the full path. {where_written(Path(text))}"
+            )
         path = _validate_local_path(text, self._hint)
         if text.startswith("./") and not re.fullmatch(r"[\w.-]*", str(path).partition("/")[0]):
             return path.absolute()  # a Path drops the ./ that marks the name as literal

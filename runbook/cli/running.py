@@ -156,7 +156,9 @@ class Invocation:
             raise click.UsageError("--accept-changes needs --resume")
         retried = given.pop("retry_failed", None)
         if retried and "plan" in given:
-            raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
+            raise click.UsageError(
+                "--retry-failed selects its own hosts and sections, which no plan showed: remove --plan"
+            )
         sign = given.pop("sign", None)
         notify = given.pop("notify", None)
         as_json = given.pop("as_json", False)

@@ -30,7 +30,7 @@ def _resolve_store(ctx: click.Context, _: click.Parameter, path: Path | None) ->
 
     site = ctx.meta[__name__] = Site.load(path)
     if site.backups.store is None:
-        hint = "set it, or name the directory in place of this file"
+        hint = "set backups.store, or give the command the directory instead of the parameter file"
         raise ParameterError([site.problem("backups.store", "the directory of the backups is not named", hint)])
     return site.backups.store
 

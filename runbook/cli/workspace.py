@@ -132,7 +132,7 @@ def init(
         _write_timers(directory, timers, install, test_alarm)
         return
     if flags := _format_given_flags({"install", "test_alarm"}):
-        raise click.UsageError(f"add --timers SITE, or remove {flags}")
+        raise click.UsageError(f"no effect without timers: add --timers SITE, or remove {flags}")
     if upgrade:
         layout.require_existing(directory)
         for note in layout.upgrade(directory):
@@ -147,7 +147,7 @@ def init(
         hosts = tuple(click.prompt(question, default="", show_default=False).split())
     if not hosts:
         if flags := _format_given_flags({"name", "user", "known_hosts", "ssh_config"}):
-            raise click.UsageError(f"name the hosts with --hosts, or remove {flags}")
+            raise click.UsageError(f"no effect without hosts: name the hosts with --hosts, or remove {flags}")
         for note in layout.upgrade(directory):
             click.echo(note)
         click.echo(f"{directory}: created")

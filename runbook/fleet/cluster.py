@@ -182,7 +182,7 @@ def connected(access: FleetAccess, directory: Path, outputs: Path) -> Iterator[C
         try:
             client = Client(address, security=security, timeout=ANSWER, set_as_default=False, direct_to_workers=False)
         except (OSError, RuntimeError) as error:
-            hint = "start it with `runbook fleet scheduler`, and check the certificates"
+            hint = "start it with `runbook fleet scheduler`; if it runs, check that --tls-ca signed both certificates"
             raise SchedulerLost(
                 f"{address}: no connection to the scheduler: {error.__cause__ or error}", hint
             ) from None
@@ -263,5 +263,5 @@ def _explain_start_errors(address: str) -> Iterator[None]:
     try:
         yield
     except (OSError, RuntimeError) as error:  # Dask wraps the error of a start
-        hint = "check the address, the port and the certificates"
+        hint = "check that the address is one of this machine, that the port is free, and that the files for TLS match"
         raise RunbookError(f"{address}: cannot start: {error.__cause__ or error}", hint) from error

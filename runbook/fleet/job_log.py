@@ -35,7 +35,9 @@ class JobLog(msgspec.Struct):
         except FileNotFoundError:
             return cls()
         except (OSError, msgspec.DecodeError) as error:
-            raise RecordError(f"{path}: cannot be read: {error}", "verify the site, and start a new run") from error
+            raise RecordError(
+                f"{path}: cannot be read: {error}", "check the site with `runbook verify`, and start a new fleet run"
+            ) from error
 
     def write(self, path: Path) -> None:
         """Replace the file, and sync it. Raises RecordError."""

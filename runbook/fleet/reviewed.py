@@ -46,7 +46,11 @@ class FleetPlan:
                 "--plan", f"{history.name} is not a plan", "make one with `runbook fleet plan` or --mode plan"
             )
         if not history.closed:
-            raise refusal("--plan", f"{history.name} has not ended", "wait for it, or resume it")
+            raise refusal(
+                "--plan",
+                f"{history.name} has not ended",
+                "wait until that run ends; if it was cut off, continue it with --resume",
+            )
         if faults := run.faults():
             raise refusal("--plan", faults[0], AGAIN)
         return cls(history)
@@ -98,7 +102,7 @@ class FleetPlan:
             cause = f"its outcome in that plan is `{state.outcome}`" if state else "the site is not in that plan"
             return f"{self.history.name} does not show its changes: {cause}"
         if site.parameters != state.site.parameters:
-            return f"changed since {self.history.name}"
+            return f"this file or one that it names has changed since {self.history.name}"
         if site.notebooks != state.site.notebooks:
             return f"the notebooks changed since {self.history.name}"
         return ""

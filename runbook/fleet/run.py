@@ -106,7 +106,9 @@ def resume(
         if approved_wave not in (0, history.waiting):
             awaited = f"wave {history.waiting} is" if history.waiting else "no wave is"
             message = f"wave {approved_wave} is not waiting for approval: {awaited}"
-            raise refusal("--approve-wave", message, "correct or remove it")
+            raise refusal(
+                "--approve-wave", message, "give the number of the waiting wave; if none waits, remove --approve-wave"
+            )
         store, loaded = _open_store(order, changed), _load_unchanged_sites(left, history, changed)
         directory = Path(history.opened["directory"])
         with (
@@ -142,7 +144,11 @@ def _open_store(order: FleetOrder, access: FleetAccess) -> RecordStore | None:
     if access.scheduler:
         cluster.security_of(access)
     elif access.tls_ca or access.tls_cert or access.tls_key:
-        raise refusal("--scheduler", "the options for TLS have no effect without it", "add it, or remove them")
+        raise refusal(
+            "--scheduler",
+            "missing, so the options for TLS have no effect",
+            "add --scheduler, or remove --tls-ca, --tls-cert and --tls-key",
+        )
     if not access.store:
         if access.scheduler and order.command not in QUESTIONS:
             hint = "name a directory that the workers have at the same path, or s3://BUCKET/PREFIX"
@@ -159,7 +165,13 @@ def _load_sites(files: Sequence[Path], order: FleetOrder, access: FleetAccess) -
         if access.scheduler:  # the arguments of an operation may name files that only the worker has
             return
         if site.worker:  # from here, its addresses may lead to another cluster
-            raise ParameterError([site.problem("worker", "only a worker reaches this site", "add --scheduler")])
+            raise ParameterError(
+                [
+                    site.problem(
+                        "worker", "this parameter is set, so the site must run on a fleet's worker", "add --scheduler"
+                    )
+                ]
+            )
         if "operation" in order.options:
             chapters.validate_arguments(notebooks[0], site, order.options_of(site.name).get("parameters", {}))
 
@@ -173,7 +185,9 @@ def _load_unchanged_sites(left: Sequence[FleetSite], history: FleetHistory, acce
     for then, now in zip(left, loaded.sites, strict=True):
         if then.notebooks != now.notebooks:
             message = f"the notebooks changed since {history.name} began"
-            problems.append(Problem(Path(then.file), 0, "", message, "restore them, or start a new run"))
+            problems.append(
+                Problem(Path(then.file), 0, "", message, "undo the changes to the notebooks, or start a new run")
+            )
         elif then.parameters != now.parameters:
             hint = f"restore the file, or add --skip {then.name} and start a new run for this site"
             problems.append(Problem(Path(then.file), 0, "", f"changed since {history.name} began", hint))

@@ -103,7 +103,7 @@ class SiteProcess:
             refusal = ""
             if not self._record.exists():
                 if self._may_be_begun:
-                    hint = "put it back, or verify the site and start a new run"
+                    hint = "put this record back there, or check the site with `runbook verify` and start a new run"
                     raise RecordError(f"{self._record}: removed from the worker", hint)
                 if not is_latest:
                     raise JobRefused(
@@ -151,7 +151,9 @@ class SiteProcess:
         own, shared = sites.digests(site, sites.notebooks_of(order), order.parameters_of(expected.name))
         if (own, shared) != (expected.parameters, expected.notebooks):
             what = f"{self._file} or its apps" if own != expected.parameters else "the notebooks or own/"
-            raise JobRefused(f"the worker has a different version of {what}", f"update its copy in {Path.cwd()}")
+            raise JobRefused(
+                f"the worker has a different version of {what}", f"on the worker, update the files in {Path.cwd()}"
+            )
         return site
 
     def _start_rollout(self) -> None:

@@ -50,7 +50,9 @@ class Station:
 
     def __init__(self, directory: Path, outputs: Path) -> None:
         if sys.platform != "linux":
-            raise RunbookError("a worker of a fleet needs Linux", "start one there, and use --scheduler")
+            raise RunbookError(
+                "a worker of a fleet needs Linux", "run `runbook fleet worker` on a Linux machine, and use --scheduler"
+            )
         self.directory, self.outputs = directory.absolute(), outputs.absolute()
         self.software = software()
         self._read_or_create_id()  # fails now if `outputs` cannot be written

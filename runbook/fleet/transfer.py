@@ -43,7 +43,7 @@ class RecordStore:
     def __init__(self, url: str) -> None:
         if re.search(r"://.*[@?]", url):  # the URL is recorded, and passes the scheduler. A key may contain `/`.
             hint = "put credentials into the environment or fsspec's configuration, here and on the workers"
-            raise refusal("--store", "the URL has a login or a query", hint)
+            raise refusal("--store", "the URL has a login or a query, which would be recorded", hint)
         self.url = url
         try:
             self._files, self._root = fsspec.core.url_to_fs(url, use_listings_cache=False)
@@ -62,7 +62,7 @@ class RecordStore:
         """Raise RecordError unless the store has the file that `announce` wrote for this run."""
         with self._translate_errors():
             if not self._files.exists(self._build_path(f"runs/{run}")):
-                hint = "mount it at the same path, or correct the worker's credentials"
+                hint = "on the worker, mount the directory of --store at the same path; for S3, correct its credentials"
                 raise RecordError(f"the worker does not see the same store at {self.url}", hint)
 
     def send(self, directory: Path) -> None:
@@ -119,7 +119,10 @@ class RecordStore:
                     require_intact(target, sha256)
                     return
                 if not theirs.startswith(mine):
-                    raise RecordError(f"{target} differs from the worker's record, and is kept", "move it elsewhere")
+                    raise RecordError(
+                        f"{target} differs from the worker's record, and is kept",
+                        "move this local record out of its directory, then resume the run",
+                    )
                 target.rename(Path(staging, "earlier"))  # the new attempt contains it
             arrived.rename(target)
             files.sync_directory(target.parent)

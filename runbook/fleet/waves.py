@@ -32,7 +32,7 @@ def capacity(order: FleetOrder, sites: int, wave: int) -> int:
     words = [word.strip() for word in (order.waves or (CAUTIOUS if order.changes else REST)).split(",")]
     hint = "for instance 1,10%,rest"
     if REST in words[:-1]:
-        raise refusal("--waves", f"no site is left after `{REST}`", hint)
+        raise refusal("--waves", f"`{REST}` must come last, because no site is left after it", hint)
     try:
         limits = [Limit(100, relative=True) if word == REST else Limit.parse(word) for word in words]
     except ValueError as error:

@@ -61,7 +61,7 @@ class PageChapter(Chapter, ABC):
             problems.append(Problem(NOTEBOOK, 0, "mode", "this page has no verify mode", "use plan or apply"))
         if yes is True:
             message = "this page asks for approval of every action"
-            problems.append(Problem(NOTEBOOK, 0, "yes", message, "use False, also for approve_all"))
+            problems.append(Problem(NOTEBOOK, 0, "yes", message, "set both `yes` and `approve_all` to False"))
         return problems
 
     def __init__(self, site: Site, mode: Mode = Mode.PLAN, *, yes: bool = False, active_checks: bool = False) -> None:

@@ -110,7 +110,7 @@ def serve(
     values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}
     if reason:
         if "reason" not in Notebook(notebook).defaults:
-            hint = "renew it with `runbook init --upgrade DIRECTORY`, or remove --reason"
+            hint = "update the notebook with `runbook init --upgrade DIRECTORY`, or remove --reason"
             raise ParameterError.of(notebook, "reason", "the notebook has no such parameter", hint)
         values["reason"] = reason
     with jupyter_environment.isolated():

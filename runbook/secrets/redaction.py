@@ -130,7 +130,10 @@ class Redactor:
                 "choose a longer secret",
             )
         if re.search(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]", value):
-            raise SecretError("the secret contains a newline or another control character", "remove the character")
+            raise SecretError(
+                "the secret contains a newline or another control character",
+                "remove it where the secret is stored: the secret must be one line",
+            )
         with self._lock:
             if value not in self._known:
                 self._known |= {value}

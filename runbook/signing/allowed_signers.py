@@ -115,7 +115,9 @@ def _parse_signer(number: int, fields: Sequence[str]) -> AllowedSigner:
         raise ValueError("no principals before the key")
     principals = fields[0].strip('"')
     if all(pattern.startswith("!") or not pattern for pattern in principals.split(",")):
-        raise SigningError(f"the principals {fields[0]} match no name", "add a principal without `!`")
+        raise SigningError(
+            f"the principals {fields[0]} are all negated or empty, so they match no name", "add a principal without `!`"
+        )
     options = _parse_options(fields[1]) if position == 2 else {}
     after, before = _parse_time(options.get("valid-after")), _parse_time(options.get("valid-before"))
     if after and before and before <= after:

@@ -176,6 +176,8 @@ def _sign_by_agent(public: SshPublicKey, data: bytes) -> bytes:
             answer = paramiko.Message(cast(bytes, key.sign_ssh_data(data)))  # types-paramiko names another type
     except (*_GARBLED, paramiko.SSHException) as error:
         message = f"ssh-agent did not sign with {public.fingerprint}: {error}"
-        raise SigningError(message, "unlock the agent or add the key again, then run: runbook record sign") from error
+        raise SigningError(
+            message, "unlock the agent or add the key again, then run: runbook record sign RECORD"
+        ) from error
     answer.get_text()  # the algorithm, which the type of the key determines (RFC 8709, 6)
     return answer.get_binary()

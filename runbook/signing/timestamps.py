@@ -20,7 +20,7 @@ PATIENCE = 10.0
 """Seconds to wait for the authority to connect, and for its answer."""
 LARGEST = 1 << 16
 """Maximum size in bytes of an answer; a timestamp with its certificates has a few thousand."""
-_HINT = "check signing.tsa in the settings"
+_HINT = "check that signing.tsa in the settings is the URL of a working timestamp authority (RFC 3161)"
 
 
 def request(url: str, data: bytes) -> bytes:

@@ -49,7 +49,7 @@ def create(
     """
     paths = sorted(_list_notebooks(notebooks))
     if not paths:
-        hint = "run `runbook init`, or name them with --notebooks"
+        hint = "run `runbook init`, or give --notebooks DIRECTORY"
         raise ParameterError.of(notebooks, "", "no notebooks found", hint)
     own.refuse_foreign(notebooks, [notebooks / "operations", *paths])
     notes = []

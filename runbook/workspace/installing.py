@@ -23,7 +23,7 @@ def require_systemd() -> None:
     """Raise RunbookError unless systemd runs this machine."""
     if not BOOTED.is_dir():
         hint = "use a machine with systemd; or leave out --install, and run each unit's ExecStart from cron"
-        raise RunbookError("systemd does not run this machine", hint)
+        raise RunbookError("this machine was not booted with systemd", hint)
 
 
 def install(units: Sequence[Path], show: Callable[[str], None]) -> None:
@@ -38,7 +38,10 @@ def install(units: Sequence[Path], show: Callable[[str], None]) -> None:
     for path in installed:
         origin = _read_origin(path)
         if not origin or not origin <= own_origin:
-            hint = "give this site another `name`; if that unit is obsolete, disable its timer and remove both"
+            hint = (
+                "change `name` in the parameter file. If this unit is obsolete, disable its timer instead, and remove "
+                f"the .timer and the .service from {UNITS}"
+            )
             raise RunbookError(f"{path}: is masked, or was not written for this directory and parameter file", hint)
     names = {path.name for path in written}
     commands = []

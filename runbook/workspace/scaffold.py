@@ -38,7 +38,12 @@ def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
     names = _derive_names(notebooks, name)
     number = max([NUMBERS[0], *(int(notebook.number) + 1 for notebook in notebooks_in(notebooks))])
     if number not in NUMBERS:
-        raise _build_name_error(f"there is no number after chapter {NUMBERS[-1]}", "give that chapter a lower number")
+        hint = (
+            f"in {notebooks}, rename {NUMBERS[-1]}_*.ipynb to a free lower number, and change the number in its module"
+        )
+        raise _build_name_error(
+            f"a new chapter needs a higher number than all others, and {NUMBERS[-1]} is taken", hint
+        )
     cells = (
         _PARAMETERS,
         f"from {own.__name__}.{name} import {names['kind']}\n\n"
@@ -71,7 +76,7 @@ def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
 def _derive_names(notebooks: Path, name: str) -> dict[str, str]:
     """Validate `name`, and return the names of module, class, title and gate. Raises ParameterError."""
     if not notebooks.is_dir():
-        raise ParameterError.of(notebooks, "", "no such directory", "run `runbook init`, or name it with --notebooks")
+        raise ParameterError.of(notebooks, "", "no such directory", "run `runbook init`, or give --notebooks DIRECTORY")
     if not re.fullmatch(r"(?=.{1,40}\Z)[a-z][a-z0-9]*(_[a-z0-9]+)*", name) or keyword.iskeyword(name):
         hint = "use up to 40 of a-z and 0-9, with _ between words, for instance restart_kafka"
         raise _build_name_error(f"{shortened(ascii(name))} is not the name of a Python module", hint)
@@ -112,7 +117,9 @@ def _write_module_and_notebook(
     except OSError as error:
         if module.is_file():
             module.unlink()
-        raise RunbookError(f"{file}: cannot be written: {error.strerror}", "check its directory") from error
+        raise RunbookError(
+            f"{file}: cannot be written: {error.strerror}", f"check the permissions and the free space of {file.parent}"
+        ) from error
     return module, path
 
 

@@ -88,7 +88,9 @@ def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list
     Raises, before anything is written, ParameterError if `backups` or `notify` does not suffice, and RunbookError.
     """
     if not (directory / "notebooks").is_dir():
-        raise RunbookError(f"{directory}: not a working directory", "name the one that `runbook init` has created")
+        raise RunbookError(
+            f"{directory}: not a working directory", "give the directory that `runbook init` created; it has notebooks/"
+        )
     site = Site.load(site_file)
     _require_backups(site)
     _require_notify(site, directory, test_alarm)
@@ -220,7 +222,7 @@ def _validate_unit_path(path: str | Path) -> str:
     """Return an absolute path that means the same in every directive and version of systemd. Raises RunbookError."""
     text = os.path.abspath(path)
     if special := re.search(r"[^\w/.+@:,=~-]", text):
-        hint = "move it to a path of letters, digits and _ . / + @ : , = ~ -"
+        hint = "move this file or directory to a path of only letters, digits and _ . / + @ : , = ~ -"
         raise RunbookError(f"{text}: {special[0]!r} has a special meaning in systemd's units", hint)
     return text
 

@@ -159,7 +159,8 @@ class KillTask(_BoardStep[App | None]):
         if change is not None and not poll(lambda: self.plan(self.read(client)) is None, seconds=ENDED):
             raise StepFailed(
                 f"Marathon accepted the request, but still lists {self.task} after {ENDED:.0f} s",
-                "it ignores a kill while a deployment locks the app: wait until that ends; otherwise check the slave",
+                "Marathon ignores a kill while a deployment locks the app: wait for its end. If none runs, check with "
+                "`runbook status` that the task's slave is active",
             )
 
 

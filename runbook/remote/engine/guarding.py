@@ -80,7 +80,7 @@ def leave_out(host: str, support: DaemonSupport) -> str:
     """Return the hint for a host whose daemons cannot be changed."""
     return (
         f"give {host} `read_only: true` in the parameters, so that it is only read and backed up, "
-        f"or name only other hosts with --hosts; there, {support.hint}"
+        f"or name only other hosts with --hosts. For a daemon on {host}, {support.hint}"
     )
 
 

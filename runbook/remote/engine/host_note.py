@@ -57,17 +57,20 @@ def read(host: HostFacts) -> HostUndo | None:
     if file is None:
         return None
     if file.is_link or file.content is None or file.mode & (stat.S_IWGRP | stat.S_IWOTH):
-        raise _build_damage_error("it is not a small file that only its owner can write")
+        raise _build_damage_error("it is a link, too large, or writable by others than its owner")
     try:
         data = json.loads(file.content)
         if data["format"] > FORMAT:
-            raise StepFailed(f"{file.path} has format {data['format']}, of a later release", "update the runbook")
+            raise StepFailed(
+                f"{file.path} has format {data['format']}, which a later release of the runbook wrote",
+                "update the runbook",
+            )
         state = from_builtins(data, HostUndo)
     except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
         raise _build_damage_error(f"it is not a state file of format 1 or {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
     if not all(write.files for write in state.writes):
-        raise _build_damage_error("it has a write without a file")
+        raise _build_damage_error("an entry of `writes` names no file")
     if not all(kept.is_well_formed for kept in files):
         raise _build_damage_error("it names a copy outside the runbook's backups")
     if data["format"] == 1:

@@ -512,7 +512,9 @@ class HostRun:
             self.undo.mark_saved(self.host)
             return True
         message = f"not changed, because {host_note.fact().path} cannot be written: {mask(frame.err.strip())}"
-        error = StepFailed(message, "check the space and the mount of that directory")
+        error = StepFailed(
+            message, "on the host, check that this file's disk has free space and is not mounted read-only"
+        )
         self._progress.record_error(Status.FAILED, error)
         return False
 

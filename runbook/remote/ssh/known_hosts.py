@@ -276,7 +276,7 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
         if any(certificate.authority == revoked.asbytes() for revoked in known.revoked):
             raise HostKeyRevoked(
                 f"{login} presents a certificate of an authority that {login.known_hosts} marks as @revoked",
-                "do not connect: others can sign with this authority. Give the host a certificate of another one",
+                "do not connect: others can sign with this authority. Have another authority sign the host's key",
             )
         name = (login.host_key_alias or login.address).lower()
         defect = certificate.defect(name, [signer.asbytes() for signer in known.signers])

@@ -108,7 +108,9 @@ def open_from_neighbour(host: HostParameters, port: int, timeout: float) -> sock
             failures.append(error)
     if not failures:
         hint = "name its jump host in ssh.gateway or ProxyJump, or set `ssh.tunnel: always` for another host"
-        raise TunnelFailed(f"no other host is reached through SSH, from which to try {host.address}", hint)
+        raise TunnelFailed(
+            f"cannot test {host.address} from another machine: no other host or jump host is reached through SSH", hint
+        )
     causes = "; ".join(failure.message for failure in failures)
     raise type(failures[0])(f"no tunnel to {host.address}:{port}: {causes}", failures[0].hint)
 

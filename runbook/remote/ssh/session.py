@@ -534,7 +534,9 @@ class SshSession:
             except paramiko.SSHException as error:
                 if not self._is_connected:
                     raise
-                raise StepFailed(f"{self.name} offers no SFTP ({error})", "enable `Subsystem sftp` in sshd") from error
+                raise StepFailed(
+                    f"{self.name} offers no SFTP ({error})", "enable `Subsystem sftp` in the host's sshd_config"
+                ) from error
             yield sftp
         finally:
             channels.close(channel)

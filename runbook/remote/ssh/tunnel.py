@@ -109,8 +109,8 @@ class Tunnel:
             raise ForwardingForbidden(
                 f"the SSH server of {self.name} forbids forwarding, or cannot resolve or route to {address}",
                 "allow forwarding on the hosts or on the gateway (AllowTcpForwarding and PermitOpen in sshd_config, "
-                "no-port-forwarding in authorized_keys), and check the address there; if the same addresses lead "
-                "from this machine to this cluster, set `ssh.tunnel: never`",
+                "no-port-forwarding in authorized_keys), and check that the address is reachable from there. If this "
+                "machine reaches this cluster directly at the same addresses, set `ssh.tunnel: never`",
             ) from None
         except channels.BROKEN as error:
             if still_answers(transport):

@@ -64,7 +64,7 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ("apply", "Missing argument 'SITES...'"),
         ("apply sites sites/a.yml", "sites/a.yml:1: name: a is also the name in sites/a.yml"),
         ("apply notebooks", "notebooks: has no file *.yml or *.yaml"),
-        ("apply sites --waves rest,1", "--waves: no site is left after `rest`"),
+        ("apply sites --waves rest,1", "--waves: `rest` must come last"),
         ("apply sites --waves 0,rest", "a wave needs at least one site"),
         ("apply sites --waves 1,,2", "expected a number such as 10"),
         ("apply sites --max-errors many", "--max-errors: expected a number"),
@@ -79,7 +79,7 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ("apply sites --approve-wave 2", "--approve-wave needs --resume"),
         ("apply sites --resume last --waves 1", "remove SITES, --waves"),
         ("verify sites --ask-waves", "no effect, because all sites run in one wave"),
-        ("verify sites --tls-ca ca.pem", "have no effect without it"),
+        ("verify sites --tls-ca ca.pem", "--scheduler: missing, so the options for TLS have no effect"),
         ("verify sites --worker-timeout 5", "--worker-timeout needs --scheduler"),
         ("verify sites --scheduler tcp://127.0.0.1:9", "--store: needed with --scheduler"),
         ("verify sites --store s3://key:secret@bucket/runs", "the URL has a login or a query"),
@@ -111,7 +111,7 @@ def test_the_problems_of_all_files_are_reported_together(top):
     output = CliRunner().invoke(main, ["fleet", "apply", "sites", "missing.yml"]).output
     assert "3 problems" in output
     assert "sites/a.yml:4: quorum" in output
-    assert "sites/b.yml:4: worker: only a worker reaches this site" in output
+    assert "sites/b.yml:4: worker: this parameter is set, so the site must run on a fleet's worker" in output
 
 
 def test_a_value_may_name_its_site():

@@ -529,7 +529,7 @@ def test_a_damaged_note_is_reported_and_set_aside_by_the_next_change(shop: Shop,
 def test_the_note_of_a_later_release_refuses_a_change(shop: Shop) -> None:
     _note(shop).write_text('{"format": 3}')
     shop.begin_anew()
-    with pytest.raises(ApplyFailed, match="format 3, of a later release"):
+    with pytest.raises(ApplyFailed, match="format 3, which a later release"):
         shop.roll("new")
     assert (shop.path("node1").read_text(), _note(shop).read_text()) == ("good", '{"format": 3}')
 
