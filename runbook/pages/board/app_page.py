@@ -66,7 +66,7 @@ class AppPage:
 
     def _create_widgets(self, labels: Labels) -> None:
         """Create the widgets as attributes, and arrange them in `widget`."""
-        self._heading, self._render_definition, self._error = ipywidgets.HTML(), ipywidgets.HTML(), ipywidgets.HTML()
+        self._heading, self._definition, self._error = ipywidgets.HTML(), ipywidgets.HTML(), ipywidgets.HTML()
         self._number = ipywidgets.BoundedIntText(description=labels("number"), min=0, max=100_000)
         self._number.add_class("bd-instances")
         self._buttons = (
@@ -91,7 +91,7 @@ class AppPage:
         self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._output])
         self._log.add_class("bd-output")
         fit = ipywidgets.VBox([markup.title(labels("fit")), self.fit]).add_class("bd-half")
-        definition = ipywidgets.VBox([markup.title(labels("definition")), self._render_definition]).add_class("bd-half")
+        definition = ipywidgets.VBox([markup.title(labels("definition")), self._definition]).add_class("bd-half")
         close = button(labels("back"), self.close, labels("back"))
         self._parts = ipywidgets.VBox(
             [
@@ -177,7 +177,7 @@ class AppPage:
                 self._number.value, self._number.disabled = app["instances"], False
             self.tasks.fill(rows.instance_rows(app["tasks"], self._names))
             self.fit.fill(fit)
-            markup.put(self._render_definition, _render_definition(app))
+            markup.put(self._definition, _render_definition(app))
 
     # the output of a task
 
