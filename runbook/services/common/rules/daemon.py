@@ -313,7 +313,7 @@ class HostDaemon:
     def _withhold_start(self, finding: Finding, refusal: str, repair: str) -> Finding:
         """Return a copy of `finding` that warns against a start. Its command only reads, such as a plan."""
         warning = f"do not start {self.program} yet: {mask(' '.join(refusal.split()))}"
-        later = f"Only then: {finding.hint}"
+        later = f"Once the start is safe: {finding.hint}"
         if repair:
             later += f" (`{repair}`)"
         parameters = self.site.host(self.host.name)

@@ -82,11 +82,19 @@ def _find_port_holders(daemon: HostDaemon, port: int) -> Iterator[Finding]:
     for listener in listeners(daemon.host, [port]):
         if listener.pid is None:  # without root, the daemon's own sockets have no owner either
             continue
+        if daemon.is_restarting and _is_in_unit(daemon, listener.pid):  # it has started since its unit was read
+            continue
         finding = daemon.finding(PORT_TAKEN, f"{listener} listens at port {port}", pid=listener.pid)
         if _is_cluster_or_system_process(daemon, listener, listener.pid):
             yield _drop_advice_to_kill(daemon, finding, listener)
         else:
             yield finding
+
+
+def _is_in_unit(daemon: HostDaemon, pid: int) -> bool:
+    """Return whether a process is known to be in the control group of the daemon's unit."""
+    process = daemon.host.value(Process(pid))
+    return process is not None and f"/{daemon.unit_name}.service" in process.cgroups
 
 
 def _is_cluster_or_system_process(daemon: HostDaemon, listener: Listener, pid: int) -> bool:

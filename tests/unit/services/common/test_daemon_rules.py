@@ -14,7 +14,7 @@ from runbook.facts.containers import ContainerLog, InspectedContainer
 from runbook.facts.fact import Fetched
 from runbook.facts.firewall import FilterRules
 from runbook.facts.logs import JournalLines, LogEnd, LogLines
-from runbook.facts.processes import OpenFiles
+from runbook.facts.processes import OpenFiles, Processes
 from runbook.facts.reaching import ConnectionFault
 from runbook.facts.system import HostPlatform
 from runbook.findings import Finding
@@ -197,6 +197,14 @@ def test_the_states_of_a_container(state: dict, name: str, command: str) -> None
 def test_no_command_kills_a_daemon_a_task_or_the_system(pid: int, command: str, environment: dict) -> None:
     finding, *_ = found(ended(1).run(pid, *command.split(), environment=environment).listen(8150, pid))
     assert (finding.id, finding.command.split()[0]) == ("daemon.port-taken", "ps")
+
+
+@pytest.mark.parametrize(("unit", "is_taken"), [("mesos-master", False), ("other-mesos-master", True)])
+def test_a_daemon_that_systemd_restarts_during_the_reading_does_not_take_its_own_port(unit: str, is_taken: bool):
+    """With systemd 219 and Mesos 0.28.0, the master came back between the reading of its unit and of the sockets."""
+    host = ended(1, "activating").run(9, PROGRAM, cgroups=f"9:name=systemd:/system.slice/{unit}.service\n")
+    host.given[Processes()] = ModelHost().facts().need(Processes())
+    assert ("daemon.port-taken" in [finding.id for finding in found(host.listen(8150, 9))]) is is_taken
 
 
 @pytest.mark.parametrize(
