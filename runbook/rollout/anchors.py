@@ -198,10 +198,10 @@ def _provide_session(site: Site, lock: SiteLock | None) -> Iterator[KazooClient 
     """Yield the client of the held lock, or else a temporary client; None if no ensemble is available."""
     if lock is not None and lock.is_held():
         yield lock.ensemble.client
-    elif site.zookeeper.lock_path is None or not ensemble_lock.accepts_connections(site):
+    elif site.zookeeper.lock_path is None or not (listening := ensemble_lock.list_listening(site)):
         yield None
     else:
-        client = ensemble_lock.new_client(site, ensemble_lock.SESSION)
+        client = ensemble_lock.new_client(site, ensemble_lock.SESSION, first=listening)
         try:
             client.start(ensemble_lock.PATIENCE)
             yield client

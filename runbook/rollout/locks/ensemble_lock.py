@@ -294,7 +294,12 @@ def new_client(site: Site, session: float, first: Collection[str] = ()) -> Kazoo
 
 def accepts_connections(site: Site) -> bool:
     """Return whether a member of the site's ensemble accepts connections, after at most `PATIENCE` seconds."""
-    return None in _connection_errors(site).values()
+    return bool(list_listening(site))
+
+
+def list_listening(site: Site) -> list[str]:
+    """Return the members (`host:port`) that accept connections, after at most `PATIENCE` seconds."""
+    return [member for member, error in _connection_errors(site).items() if error is None]
 
 
 def _connection_errors(site: Site) -> dict[str, OSError | TunnelFailed | None]:

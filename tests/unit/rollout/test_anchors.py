@@ -76,8 +76,8 @@ class Ensemble:
 @pytest.fixture
 def ensemble(monkeypatch: pytest.MonkeyPatch) -> Ensemble:
     made = Ensemble()
-    monkeypatch.setattr(ensemble_lock, "accepts_connections", lambda site: True)
-    monkeypatch.setattr(ensemble_lock, "new_client", lambda site, session: made)
+    monkeypatch.setattr(ensemble_lock, "list_listening", lambda site: ["alive:2181"])
+    monkeypatch.setattr(ensemble_lock, "new_client", lambda site, session, first: {"alive:2181": made}[first[0]])
     return made
 
 
