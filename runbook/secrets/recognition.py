@@ -36,9 +36,9 @@ _COMMON_SETTING = re.compile(
 
 
 def is_plain_secret(name: str, value: object) -> bool:
-    """Return whether a value that `holds_secret` is one beyond doubt: by its name, or by its syntax.
+    """Return whether a value, or one nested in it, is certainly a secret by name or syntax; `holds_secret` guesses too.
 
-    This refuses files, so it must never find more than it does: the files of a release load with every later one.
+    A match makes a parameter file invalid, so never widen this test: files of one release must load in later ones.
 
     >>> is_plain_secret("JAVA_OPTS", "-Ddb.password=tiger"), is_plain_secret("JAVA_OPTS", "-Dmetrics.key=marathon")
     (True, False)

@@ -113,7 +113,10 @@ def _extract_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[s
 
 
 def _choose_attributes(host: HostFacts, step: File | Directory, present: HostFile | None) -> dict[str, str]:
-    """Return the mode, owner and group that a path must have: those of the step, unless others are kept as found."""
+    """Return the mode, owner and group that a path must have: those of the step, unless others are kept as found.
+
+    During an adoption, the path's differing attributes are also recorded in `host.as_found`.
+    """
     usual = _normalize_attributes(step.mode, step.owner, step.group)
     current = _extract_attributes(present, usual) if present else {}
     return host.as_found.attributes(step.path, current, usual)

@@ -205,23 +205,30 @@ def _drop_related_settings(data: Section, problem: Problem) -> bool:
 
 
 def _drop_invalid_value(data: Section, problem: Problem) -> bool:
-    """Remove an invalid value from `data`, or its whole app, image or artifact. Return whether it was removed."""
+    """Remove an invalid value from `data`, or its whole app, image or artifact. Return whether it was removed.
+
+    Items of lists and the identifying keys `hosts`, `roles`, `name` and `address` are never removed.
+    """
     parent: Any = data
-    rest, depth = problem.field, 0
+    path_left, depth = problem.field, 0
     while True:
         keys = range(len(parent)) if isinstance(parent, list) else parent
-        names = {f"[{key}]" if isinstance(key, int) else key: key for key in keys}
-        name = max((name for name in names if f"{rest}.".startswith((f"{name}.", f"{name}["))), key=len, default=None)
-        if name is None:
+        key_of_segment = {f"[{key}]" if isinstance(key, int) else key: key for key in keys}
+        segment = max(
+            (segment for segment in key_of_segment if f"{path_left}.".startswith((f"{segment}.", f"{segment}["))),
+            key=len,
+            default=None,
+        )
+        if segment is None:
             return False
-        rest, depth = rest.removeprefix(name).removeprefix("."), depth + 1
+        path_left, depth = path_left.removeprefix(segment).removeprefix("."), depth + 1
         is_whole_entry = depth == 2 and problem.field.startswith(ENTRIES)
-        if is_whole_entry or not rest:
-            if isinstance(parent, list) or name in ("hosts", "roles", "name", "address"):
+        if is_whole_entry or not path_left:
+            if isinstance(parent, list) or segment in ("hosts", "roles", "name", "address"):
                 return False
-            del parent[names[name]]
+            del parent[key_of_segment[segment]]
             return True
-        parent = parent[names[name]]
+        parent = parent[key_of_segment[segment]]
         if not isinstance(parent, dict | list):
             return False
 

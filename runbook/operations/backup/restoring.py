@@ -266,7 +266,10 @@ class Restore(Operation):
 
     @section("1", "The backup")
     def contents(self) -> Table:
-        """Read every file that the restore needs, and return the parts of the backup. Raises BackupError."""
+        """Verify every file that the restore needs, and return a table of the backup's parts. Raises BackupError.
+
+        Also emits notes on the backup's age and gaps, and sets `_heading`, which it records as the run's conclusion.
+        """
         manifest, chosen = self._backup.manifest, {part.name for part in self._load_checked_parts()}
         if self._narrowing:
             emit_note(self._narrowing)

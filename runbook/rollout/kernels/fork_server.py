@@ -330,7 +330,7 @@ def prepare() -> socket.socket:
 def main() -> None:
     """Run the server on the socket in `argv[1]`, preloading the other arguments. Forked children run a kernel."""
     inherited: list[str] = []
-    atexit.register(_spare_modules, inherited)  # the first handler runs last
+    atexit.register(_skip_module_cleanup, inherited)  # the first handler runs last
     gc.disable()  # imports leave next to no garbage
     with prepare() as control:
         request = serve(control, sys.argv[2:])
@@ -340,10 +340,11 @@ def main() -> None:
         run_kernel(request)
 
 
-def _spare_modules(names: Sequence[str]) -> None:
-    """Keep Python from dismantling these modules at its exit, for which a kernel would copy the server's memory.
+def _skip_module_cleanup(names: Sequence[str]) -> None:
+    """Remove these modules from `sys.modules`, so that Python does not clear them when the kernel exits.
 
-    Modules that cells have imported end as usual, so their files are closed.
+    Clearing writes to memory that is shared with the fork server, which must then be copied. Modules that cells have
+    imported are cleared as usual, so their files are closed.
     """
     for name in names:
         sys.modules.pop(name, None)

@@ -180,7 +180,10 @@ class EnsembleLock:
         )
 
     def _connect_and_lock(self, listening: Collection[str], seconds: float) -> None:
-        """Open a session as `self.client`, lock every path, and set `valid`. Raises LockUnavailable on a refusal."""
+        """Open a session as `self.client`, delete stale lock znodes, lock every path, and set `_nodes` and `valid`.
+
+        Raises LockHeld if another rollout keeps a lock, and LockUnavailable if ZooKeeper refuses a request.
+        """
         client = self.client = new_client(self._site, self._session, listening)
         try:
             client.start(seconds)

@@ -132,9 +132,10 @@ class StorageDirectory:
         return self._hosts.site.having("registry")[0].name
 
     def read(self, registry: Registry) -> StoredFiles:
-        """Reread the container's settings and return its files, or an empty result with `unavailable` set.
+        """List the files of the registry's storage on its host, after refreshing the cached settings of the container.
 
-        Raises ServiceError if the registry does not answer.
+        The result has only `unavailable` set if the listing fails, or lacks a repository of the catalog's first page
+        without a read error (a wrong directory). Raises ServiceError if the registry does not answer.
         """
         try:
             served = set(next(registry.catalog()))

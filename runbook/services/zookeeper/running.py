@@ -239,11 +239,10 @@ def refuse_partial_list(site: Site, running: Mapping[str, RunningMember]) -> Non
 def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostParameters | None = None) -> None:
     """Raise StepFailed if starting an existing ensemble with the site's members could split it (`could_split`).
 
-    `members` is keyed by host name. The member lists of the running members are compared with the site's. If none
-    runs, the members that have served before are used instead, because members removed from the parameters may still
-    be running. If at most half of the compared members have a conflicting list, that is drift and may be repaired.
-    It is also raised if members that could not be read would decide that. `former` is a member that will never run
-    again.
+    The site's member list is compared with that of each running member or, if none runs, of each that has served
+    before, because members removed from the parameters may still run. A conflict on at most half of the compared
+    members is drift that may be repaired; on more it is an error. StepFailed is also raised if unreadable members could
+    tip this count. `members` is keyed by host name; `former` is a member that will never run again.
     """
     new_hosts = [host for host, member in members.items() if not member.config.servers]
     joined = {host: member for host, member in members.items() if len(member.in_force.voters) > 1}
