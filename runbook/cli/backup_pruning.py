@@ -135,7 +135,9 @@ def backup_prune(
 
     if accepted:
         if keep or damaged or last_copies or any(value is not None for value in options.values()):
-            raise click.UsageError("--accept-loss removes nothing: run it without the options for pruning, then prune")
+            raise click.UsageError(
+                "--accept-loss cannot be combined with options for pruning: run it alone first, then prune"
+            )
         _accept_losses(Store.open(directory), accepted, dry_run=dry_run, as_json=as_json)
         return
     rules = _merge_keep_rules(options)

@@ -83,13 +83,15 @@ def compare(
             raise _build_option_error("--path", "not the path of a URL", "begin it with /, and encode spaces")
     for id, index in olds.keys() - news.keys():
         raise _build_option_error(
-            "--old", f"port {index} of {id} has no --new", f"add --new {id}:{index}=HOST:PORT, or remove this --old"
+            "--old",
+            f"{id} (port index {index}) has no address in --new",
+            f"add --new {id}:{index}=HOST:PORT, or remove this --old",
         )
     for id, index in news:
         if index >= max(1, len(workloads[id].ports)):
             raise _build_option_error(
                 "--new",
-                f"{id} has no port {index}",
+                f"{id} has no port with index {index}",
                 "in APP:N, N is the position of the port in the app's definition, from 0",
             )
         if (id, index) not in olds:
@@ -97,14 +99,16 @@ def compare(
         if (olds[id, index].host.lower(), olds[id, index].port) == (news[id, index].host.lower(), news[id, index].port):
             raise _build_option_error(
                 "--new",
-                f"port {index} of {id} has the same address on both sides",
+                f"the old and the new address of {id} (port index {index}) are the same",
                 "give --new the address of the exported app",
             )
     for id, workload in workloads.items():
         for check in _list_health_checks(workload):
             if (index := _find_port_index(workload, check)) >= 0 and (id, index) not in news:
                 hint = f"add --new {id}:{index}=HOST:PORT"
-                raise _build_option_error("--new", f"a health check of {id} needs its port {index}", hint)
+                raise _build_option_error(
+                    "--new", f"a health check of {id} needs an address for port index {index}", hint
+                )
 
     def probe(id: str) -> list[ProbePair]:
         sides = {index: (olds[app, index], address) for (app, index), address in news.items() if app == id}
@@ -141,7 +145,7 @@ def _parse_addresses(
                 did_you_mean(id, items) or "copy the app's id from the export's report.html",
             )
         if (key := (id, int(match[2] or 0))) in addresses:
-            raise _build_option_error(option, f"port {key[1]} of {id} is named twice", "name it once")
+            raise _build_option_error(option, f"two addresses are given for {id} (port index {key[1]})", "remove one")
         addresses[key] = PortAddress(match[4], int(match[5]), match[3] or "")
     return addresses
 

@@ -83,7 +83,7 @@ def _list_replaceable_files(directory: Path, new: WrittenFiles) -> list[str]:
         raise _build_occupied_error(directory, f"{LIST} is damaged: {error}") from error
     if old.target != new.target or set(old.apps).isdisjoint(new.apps):
         raise _build_occupied_error(
-            directory, f"the directory has another export: {first(old.apps, 3)} for {old.target}"
+            directory, f"the directory already holds a different export, of {first(old.apps, 3)} for {old.target}"
         )
     inside = [name for name in old.files if not name.startswith("/") and ".." not in name.split("/")]
     present = [name for name in sorted({*inside, *new.files}) if os.path.lexists(directory / name)]

@@ -254,7 +254,9 @@ def _refuse_ineffective_decisions(apps: Sequence[PlannedApp], decisions: Decisio
     attributes = {rule.attribute for app in apps for rule in app.workload.constraints} - {"hostname"}
     for name in sorted(decisions.node_labels.keys() - attributes):
         hint = did_you_mean(name, sorted(attributes)) or "remove it; map host names under `nodes`"
-        problems.append(Problem(Path(FILE), 0, "node_labels", f"no constraint has the attribute {name}", hint))
+        problems.append(
+            Problem(Path(FILE), 0, "node_labels", f"no constraint of an app uses the attribute {name}", hint)
+        )
     for app in apps:
         place, ingress = f"apps.{app.item.id}", app.decided.ingress
         problems += _find_unmatched_text_decisions(place, decisions.own(app.item.id), [app.workload])

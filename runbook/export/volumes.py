@@ -102,7 +102,7 @@ def _add_secret_files(
                 raise _build_decision_error(
                     workload,
                     "secret_files",
-                    f"`volumes` also names {path}",
+                    f"{path} is also listed under `volumes`",
                     "keep the path in only one of `volumes` and `secret_files`",
                 )
             if mount.path != path and (choice not in ("image", "scratch") or (choice == "scratch" and mount.read_only)):

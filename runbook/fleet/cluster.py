@@ -84,7 +84,9 @@ def security_of(access: FleetAccess, option: str = "--scheduler") -> Security:
     if not is_address:
         raise refusal(option, f"{address!r} is not the address of a scheduler", hint)
     if not is_protected(address):
-        raise refusal(option, f"{address} has no TLS, and whoever reaches it could run code on the workers", hint)
+        raise refusal(
+            option, f"{address} has no TLS, and anyone who can connect to it could run code on the workers", hint
+        )
     given = {"--tls-ca": access.tls_ca, "--tls-cert": access.tls_cert, "--tls-key": access.tls_key}
     if parts.scheme == "tcp":
         if unused := [name for name, path in given.items() if path]:

@@ -104,7 +104,7 @@ class SiteProcess:
             if not self._record.exists():
                 if self._may_be_begun:
                     hint = "put this record back there, or check the site with `runbook verify` and start a new run"
-                    raise RecordError(f"{self._record}: removed from the worker", hint)
+                    raise RecordError(f"{self._record}: this record no longer exists on the worker", hint)
                 if not is_latest:
                     raise JobRefused(
                         f"job {self._job.number} is outdated: the worker has already received it or a later job"
@@ -117,7 +117,8 @@ class SiteProcess:
                     refusal = mask(f"not resumed: {error}")
             if not record.is_closed(self._record):
                 raise RecordError(
-                    f"{self._record}: not closed", f"on the worker, run: runbook record close {self._record}"
+                    f"{self._record}: this record was not closed",
+                    f"on the worker, run: runbook record close {self._record}",
                 )
             if store is not None:
                 store.send(self._directory)

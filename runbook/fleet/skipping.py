@@ -25,7 +25,7 @@ def validate(skip: Collection[str], names: Collection[str], done: Collection[str
                 f"remove --skip {name}",
             )
     if set(skip) == set(names):
-        raise refusal("--skip", "no site is left", "leave out fewer sites")
+        raise refusal("--skip", "no site is left to run", "leave out fewer sites")
 
 
 def leave_out(fleet: FleetRecord, skip: Collection[str]) -> None:

@@ -43,7 +43,7 @@ class RecordStore:
     def __init__(self, url: str) -> None:
         if re.search(r"://.*[@?]", url):  # the URL is recorded, and passes the scheduler. A key may contain `/`.
             hint = "put credentials into the environment or fsspec's configuration, here and on the workers"
-            raise refusal("--store", "the URL has a login or a query, which would be recorded", hint)
+            raise refusal("--store", "the URL has a login or a query, which would be exposed in the record", hint)
         self.url = url
         try:
             self._files, self._root = fsspec.core.url_to_fs(url, use_listings_cache=False)
@@ -120,7 +120,7 @@ class RecordStore:
                     return
                 if not theirs.startswith(mine):
                     raise RecordError(
-                        f"{target} differs from the worker's record, and is kept",
+                        f"{target} differs from the worker's record, and was not overwritten",
                         "move this local record out of its directory, then resume the run",
                     )
                 target.rename(Path(staging, "earlier"))  # the new attempt contains it
@@ -169,7 +169,9 @@ def require_intact(directory: Path, sha256: str) -> None:
         problem = next(iter((*map(str, verified.faults), *verified.unverified)), "")
         raise RecordError(f"the record {directory.name} is {verified.verdict}: {problem}".removesuffix(": "))
     if sha256 != files.digest(directory / record.RECORD):
-        raise RecordError(f"the record {directory.name} is not the one that the worker closed")
+        raise RecordError(
+            f"the record {directory.name} has another SHA-256 than the worker reported when it closed the record"
+        )
 
 
 def _find_chain_links(directory: Path, names: set[str]) -> set[tuple[str, str]]:

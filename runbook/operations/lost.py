@@ -224,9 +224,9 @@ def _find_signs_in_zookeeper(site: Site, lost: Mapping[str, str], *, observers: 
     if len(counts) != 1 or (followers := counts[0]) is None:
         if any(leader.refuses_mntr for leader in ensemble.leaders):
             hint = "set 4lw.commands.whitelist=srvr,ruok,mntr,conf in zoo.cfg, and restart the members (section 1.2)"
-            raise NoLeader("ZooKeeper cannot confirm the loss: its leader does not allow `mntr`", hint)
+            raise NoLeader("ZooKeeper cannot confirm that the host is lost: its leader does not allow `mntr`", hint)
         outcome = ensemble.led()
-        raise NoLeader(f"ZooKeeper cannot confirm the loss: {outcome.text}", outcome.hint)
+        raise NoLeader(f"ZooKeeper cannot confirm that the host is lost: {outcome.text}", outcome.hint)
     known = len(ensemble.followers) + sum(observers and member.mode == "observer" for member in ensemble.members)
     if followers > known:
         names = " or ".join(lost.values())

@@ -255,7 +255,7 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
             raise RecordError(message, f"run: runbook record show {directory}")
         if "overtaken" in entry and (more := set(overtaken(directory, history)) - set(entry["overtaken"])):
             raise RecordError(
-                f"the later apply {min(more)} has changed the site in the meantime", "repeat this command"
+                f"another apply, {min(more)}, has changed the site in the meantime", "repeat this command"
             )
         started = {"event": "attempt_started", "attempt": earlier + 1, "format": record.FORMAT}
         with record.journal_of(directory) as file:

@@ -248,7 +248,7 @@ def history_from(directory: Path, entries: Iterable[Entry]) -> History:
     try:
         history = History.of(entries)
         if not history.opened:
-            raise _build_damage_error(directory, "the first entry is missing")
+            raise _build_damage_error(directory, "the first entry of the journal is missing")
         history.validate()
     except MALFORMED as error:
         raise _build_damage_error(directory, f"cannot be read: {error!r}") from error

@@ -38,7 +38,7 @@ _COMMON_SETTING = re.compile(
 def is_plain_secret(name: str, value: object) -> bool:
     """Return whether a value, or one nested in it, is certainly a secret by name or syntax; `holds_secret` guesses too.
 
-    A match makes a parameter file invalid, so never widen this test: files of one release must load in later ones.
+    A match can invalidate a parameter file, so never widen this test: files of one release must load in later ones.
 
     >>> is_plain_secret("JAVA_OPTS", "-Ddb.password=tiger"), is_plain_secret("JAVA_OPTS", "-Dmetrics.key=marathon")
     (True, False)

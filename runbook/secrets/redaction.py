@@ -132,7 +132,7 @@ class Redactor:
         if re.search(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]", value):
             raise SecretError(
                 "the secret contains a newline or another control character",
-                "remove it where the secret is stored: the secret must be one line",
+                "remove that character from the stored secret: the secret must be one line",
             )
         with self._lock:
             if value not in self._known:

@@ -87,7 +87,10 @@ class SecretReference(str):
         """Fetch a secret of the form `user:password`, and return its parts. Raises SecretError like `resolve`."""
         user, colon, password = self.resolve().reveal().partition(":")
         if not (user and colon and password):
-            raise SecretError(f"{self}: the secret is not of the form user:password", "store both, with a colon")
+            raise SecretError(
+                f"{self}: the secret is not of the form user:password",
+                "store the user and the password, separated by a colon",
+            )
         if len(password) >= SHORTEST:
             register(password)
         return user, Secret(password)
@@ -169,7 +172,7 @@ def _read_secret_file(name: str) -> str:
         if character.isspace() or (character and not character.isprintable()):
             raise SecretError(
                 f"the secret {end} with a blank or invisible character (U+{ord(character):04X})",
-                "remove it from the file; if it is part of the secret, use env:NAME or the keyring",
+                "remove that character from the file; if it is part of the secret, use env:NAME or the keyring",
             )
     return secret
 

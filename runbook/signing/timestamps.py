@@ -21,6 +21,10 @@ PATIENCE = 10.0
 LARGEST = 1 << 16
 """Maximum size in bytes of an answer; a timestamp with its certificates has a few thousand."""
 _HINT = "check that signing.tsa in the settings is the URL of a working timestamp authority (RFC 3161)"
+_VERIFY_HINT = (
+    "check that the file in --authorities has the root certificate of the timestamp authority; "
+    "if it has, the timestamp may be damaged or belong to other data"
+)
 
 
 def request(url: str, data: bytes) -> bytes:
@@ -85,4 +89,5 @@ def _run_openssl_ts(*arguments: str, stdin: bytes = b"") -> bytes:
         raise SigningError("timestamps need openssl, which is not installed", "install openssl") from error
     except subprocess.CalledProcessError as error:
         lines = error.stderr.decode(errors="replace").strip().splitlines()
-        raise SigningError(f"openssl ts {arguments[0]}: {lines[-1] if lines else 'failed'}", _HINT) from error
+        hint = _VERIFY_HINT if arguments[0] == "-verify" else _HINT
+        raise SigningError(f"openssl ts {arguments[0]}: {lines[-1] if lines else 'failed'}", hint) from error

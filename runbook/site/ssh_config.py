@@ -448,7 +448,9 @@ def _read_included_files(
     for pattern in patterns:
         for name in sorted(glob.glob(os.path.join(glob.escape(str(base)), os.path.expanduser(pattern)))):
             if depth >= DEEPEST:
-                raise directive.error(f"nested more than {DEEPEST} times", "remove the Include that forms a loop")
+                raise directive.error(
+                    f"files are included more than {DEEPEST} levels deep", "remove the Include that forms a loop"
+                )
             if os.path.isdir(name) or not os.path.exists(name):
                 continue
             try:
@@ -501,7 +503,7 @@ def _parse_match_criteria(directive: Directive) -> list[tuple[bool, str, str]]:
     names = [name for _, name, _ in criteria]
     if "all" in names and (names[-1] != "all" or len(names) > 2):
         raise directive.error(
-            "all cannot be combined with other criteria", "remove the word `all` from this Match line"
+            "`all` cannot be combined with other criteria", "remove the word `all` from this Match line"
         )
     return criteria
 

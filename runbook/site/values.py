@@ -253,7 +253,9 @@ def _parse_megabytes(value: object) -> object:
 
 def _require_ascii_punctuation(text: str) -> str:
     if lookalike(text):
-        raise refusal(f"{text!r} is not a user name", "use ASCII punctuation")
+        raise refusal(
+            f"{text!r} is not a user name", "replace typographic dashes, quotes and the like with ASCII characters"
+        )
     return text
 
 

@@ -107,7 +107,7 @@ class ApiStep(ABC, Generic[Client, State]):
         """
         if change is not None and (left := self.plan(self.read(client))) is not None:
             raise StepFailed(
-                f"{self.label}: the service accepted the change but still shows:\n{masked_diff(left.diff)}"
+                f"{self.label}: the service accepted the change, but this difference remains:\n{masked_diff(left.diff)}"
             )
 
     def unfinished(self, state: State) -> Change | None:

@@ -338,7 +338,7 @@ class Container(Restartable):
         if len(others) > 1:
             names = ", ".join(other.name for other in others)
             raise StepFailed(
-                f"the containers {names} hold {self._at}",
+                f"several containers use {self._at}: {names}",
                 "stop all but one of them (docker stop NAME), then repeat this command",
             )
         (other,) = others

@@ -194,7 +194,7 @@ def _read_key_file(path: Path) -> str:
     """Return the text of a key file. Raises BackupError if it is unreadable, or `path` is itself a private key."""
     if any(mark in str(path) for mark in ("AGE-SECRET-KEY-", "PRIVATE KEY-----")):  # the other messages quote it
         hint = "give --recipient the public key, and --identity the name of a file with the private one"
-        raise BackupError("a private key was given in place of a file", hint)
+        raise BackupError("the text of a private key was given instead of a file's path", hint)
     try:
         return decode(read_regular(path, _LARGEST_KEY_FILE))
     except (OSError, NotText) as error:

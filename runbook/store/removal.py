@@ -76,9 +76,9 @@ def _require_removable(name: str, retention: Retention, losing: Collection[str])
     """Raise BackupError if a backup is protected, or has the last copy of an item that is not in `losing`."""
     hint = "nothing was removed; run `runbook backup prune` again"
     if name in retention.protected:
-        raise BackupError(f"{name} must stay: {retention.protected[name]}", hint)
+        raise BackupError(f"backup {name} cannot be removed: {retention.protected[name]}", hint)
     if items := sorted(set(retention.last_copies.get(name, ())).difference(losing)):
-        raise BackupError(f"{name} has the last copy of {first(items, 5)}", hint)
+        raise BackupError(f"backup {name} has the last copy of {first(items, 5)}, so it is kept", hint)
 
 
 def _has_later_copies(name: str, others: Sequence[Backup]) -> bool:

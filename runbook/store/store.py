@@ -82,7 +82,9 @@ class Store(StoreDirectory):
             try:
                 lock.acquire()
             except Timeout:
-                raise BackupError(f"{self.root}: another command is using it", "wait until it ends") from None
+                raise BackupError(
+                    f"{self.root}: another command is using this directory of backups", "wait until it ends"
+                ) from None
         try:
             yield
         finally:

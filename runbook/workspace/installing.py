@@ -42,7 +42,9 @@ def install(units: Sequence[Path], show: Callable[[str], None]) -> None:
                 "change `name` in the parameter file. If this unit is obsolete, disable its timer instead, and remove "
                 f"the .timer and the .service from {UNITS}"
             )
-            raise RunbookError(f"{path}: is masked, or was not written for this directory and parameter file", hint)
+            raise RunbookError(
+                f"{path}: this unit is masked, or was not written for this directory and parameter file", hint
+            )
     names = {path.name for path in written}
     commands = []
     if outdated := [path for path in installed if path.name not in names]:

@@ -82,7 +82,9 @@ def _derive_names(notebooks: Path, name: str) -> dict[str, str]:
         raise _build_name_error(f"{shortened(ascii(name))} is not the name of a Python module", hint)
     kind, gate = name.title().replace("_", ""), name.replace("_", "-")
     if _is_taken(kind) or keyword.iskeyword(kind) or {gate, f"change-{gate}"}.intersection(GATES):
-        raise _build_name_error(f"{name} would get the name of a class or a gate of the runbook", "choose another name")
+        raise _build_name_error(
+            f"the name {name} would clash with a built-in class or gate of the runbook", "choose another name"
+        )
     return {"name": name, "kind": kind, "title": name.replace("_", " ").capitalize(), "gate": gate}
 
 

@@ -166,7 +166,7 @@ def test_a_stale_trigger_costs_no_table(scene: Scene, operator: Operator) -> Non
     assert database.sql(question) == checksums
     assert len(database.sql("SELECT saved FROM damage.view_0")) == 2
     assert ended.status == 1
-    assert ended.prints("trigger damage.ordered: still not as in the backup")
+    assert ended.prints("trigger damage.ordered: still different from the backup")
 
 
 def test_a_running_app_stops_the_restore_before_the_database(scene: Scene, operator: Operator) -> None:

@@ -161,8 +161,8 @@ def test_broken_module_is_named_with_its_line(text: str, message: str) -> None:
         ("operation banner", "banner.py exists"),
         ("chapter ../up", "is not the name of a Python module"),
         ("chapter class", "is not the name of a Python module"),
-        ("chapter file", "the name of a class or a gate"),
-        ("operation restart_docker", "the name of a class or a gate"),
+        ("chapter file", "a built-in class or gate"),
+        ("operation restart_docker", "a built-in class or gate"),
         ("chapter other --notebooks none", "run `runbook init`"),
     ],
 )

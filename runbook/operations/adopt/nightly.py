@@ -124,7 +124,7 @@ class NightlyOptions:
                 files.contents[path] = f"{value}\n"
             elif stored != value:
                 raise RunbookError(
-                    f"{path}: has another secret than the current {name}",
+                    f"{path}: the secret in this file differs from the current value of {name}",
                     "move this file away, then repeat this command",
                 )
             parent[key] = f"file:./{directory.name}/{path.name}"

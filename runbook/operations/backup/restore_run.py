@@ -111,7 +111,7 @@ class RestoreRun:
         self.undo.end()
         if failed:
             hint = "all else is restored; fix the causes above, and restore again"
-            raise StepFailed(f"{first(failed, 10)}: still not as in the backup", hint)
+            raise StepFailed(f"{first(failed, 10)}: still different from the backup after the restore", hint)
 
     def _restore_all(self) -> list[str]:
         """Prepare and restore each part in turn, and fill `failed`. Return the items that were not restored."""

@@ -355,7 +355,7 @@ class ProveBackup(Operation):
         lines = conclusions.part_lines([("✓", name, outcomes[name].text) for name in proved])
         Conclusion(f"Proved of backup {backup.id}: {', '.join(proved) or 'no part'}.", lines).record()
         if others := [f"{name} ({result})" for name, result in results.items() if name not in proved]:
-            raise StepFailed(f"not proved: {', '.join(others)}", "fix the causes above, and prove it again")
+            raise StepFailed(f"not proved: {', '.join(others)}", "fix the causes above, then repeat this command")
         rows = [(name, outcome.text) for name, outcome in outcomes.items()]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
 

@@ -100,7 +100,7 @@ def make(
 def _refuse_unsigned(reason: str) -> None:
     cause = reason.partition("\n")[0].removeprefix("the record is not signed: ")
     raise BackupError(
-        f"the bundle cannot be signed: {cause}", "correct the signing key, which --sign or RUNBOOK_SIGN can name"
+        f"the bundle cannot be signed: {cause}", "repair the signing key, or name another with --sign or RUNBOOK_SIGN"
     )
 
 

@@ -116,7 +116,8 @@ class SoftwareBundle:
         present = {name: _hash_file(path) for name, path in paths.items() if os.path.lexists(path)}
         if faults := self.faults(present.items(), f"unpack it into {target} first"):
             raise BackupError(
-                f"the bundle is not complete:\n{described(faults)}", f"unpack earlier ones, or {COPY_AGAIN}"
+                f"the bundle is not complete:\n{described(faults)}",
+                f"unpack the earlier bundles first, or {COPY_AGAIN}",
             )
         new = {name for name, file in listed.items() if present.get(name) != file.sha256}
         replaced = new & present.keys()  # none after a kill between `LIST` and `STATEMENT`, which then do not match
@@ -124,7 +125,7 @@ class SoftwareBundle:
         unpacked = SoftwareBundle.open(target).contents.files if replaced and has_list else {}
         if edited := [name for name in replaced if name not in unpacked or unpacked[name].sha256 != present[name]]:
             raise BackupError(
-                f"{paths[min(edited)]} would be replaced, but is not as an earlier bundle wrote it",
+                f"{paths[min(edited)]} would be overwritten, but it was edited or did not come from an earlier bundle",
                 "move it away, or choose another directory",
             )
         try:

@@ -33,7 +33,7 @@ _HINT = (
 def require_no_secrets(members: Iterable[Member]) -> None:
     """Raise BackupError if a file of a backup may contain a secret, or cannot be examined. No value is shown."""
     if risks := [f"{member.name}: {text}" for member in members for text in _describe_secrets(member)]:
-        raise BackupError("\n".join(["a bundle is not encrypted, and would expose:", *risks]), _HINT)
+        raise BackupError("\n".join(["bundles are not encrypted, so this one would expose:", *risks]), _HINT)
 
 
 def _describe_secrets(member: Member) -> list[str]:

@@ -47,7 +47,7 @@ EVENTS: Mapping[str, tuple[KnownCause, ...]] = {
         KnownCause(
             "event.clock-set",
             "the clock of the host was set",
-            hint="start chronyd or ntpd, which correct it in small steps: a jump can expire sessions",
+            hint="start chronyd or ntpd, which correct the clock in small steps: a jump can expire sessions",
             source="the lines of systemd in the journal",
             pattern=re.compile(r"Time has been changed"),
         ),

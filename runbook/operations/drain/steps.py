@@ -96,8 +96,9 @@ class MovedTasks(NamedAppStep[MarathonApp]):
             if not scaling.explains(app) or app.data:
                 raise StepFailed(f"someone else changed {self.app} during the drain; no task was killed", AGAIN)
         raise StepFailed(
-            f"Marathon placed new tasks of {self.app} on {self.host} in {ROUNDS} rounds; no task was killed",
-            "make room on the other slaves and drain again, or undo it with the operation return_slaves",
+            f"Marathon placed new tasks of {self.app} on the draining host {self.host} in each of {ROUNDS} "
+            "attempts; no task was killed",
+            "make room on the other slaves and drain again, or undo the drain with the operation return_slaves",
         )
 
     def _kill_leaving_tasks(self, client: Marathon, app: MarathonApp, first_leaving: Sequence[str]) -> AppChange:

@@ -269,7 +269,8 @@ def require_reconfig(members: Mapping[str, RunningMember]) -> None:
         raise StepFailed(
             f"{', '.join(refusing)}: zoo.cfg lacks reconfigEnabled=true, but the members are in a dynamic file, which "
             "only `reconfig` changes; nothing was changed",
-            "set it on all members, add it to zookeeper.allowed_settings, and run chapter 1 with the previous file",
+            "set reconfigEnabled=true on all members, add it to zookeeper.allowed_settings, "
+            "and run chapter 1 with the previous file",
         )
 
 

@@ -135,7 +135,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
             client.copy(self.source, manifest, manifest.digest, copied)  # the long part; it touches no tag
             if client.find_digest(repository, tag) not in (None, observed.get(name), manifest.digest):
                 raise StepFailed(
-                    f"{name} was pushed to the new registry during the copy, and is kept",
+                    f"{name} was pushed to the new registry during the copy, and was not overwritten",
                     "repeat this command, which asks before it overwrites the tag",
                 )
             client.copy(self.source, manifest, tag, copied)

@@ -72,7 +72,7 @@ def read(host: HostFacts) -> HostUndo | None:
     if not all(write.files for write in state.writes):
         raise _build_damage_error("an entry of `writes` names no file")
     if not all(kept.is_well_formed for kept in files):
-        raise _build_damage_error("it names a copy outside the runbook's backups")
+        raise _build_damage_error("it lists an invalid path for a changed file, or for that file's backup")
     if data["format"] == 1:
         return _upgrade_format_1(state)
     return state
@@ -107,7 +107,8 @@ def _build_damage_error(cause: str) -> NoteDamaged:
     """Return the error that reports a damaged state file with this cause."""
     return NoteDamaged(
         f"{fact().path} is damaged: {cause}",
-        "no rollback or revert uses this file; the next change on that host renames it to changes.json.damaged",
+        "rollback and revert now ignore this file, and cannot undo the changes that it lists; "
+        "the next change on that host renames it to changes.json.damaged",
     )
 
 

@@ -81,10 +81,12 @@ def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[En
             raise _build_refusal(message, name, other["record"])
         if here and other.get("terminal") == here != last.get("terminal"):
             raise _build_refusal(
-                "the last plan is not from this terminal, which has an older, unapplied plan", name, other["record"]
+                "the last plan was made elsewhere, and an older plan from this terminal was not applied either",
+                name,
+                other["record"],
             )
     if here and last.get("terminal") == "":  # the records of older releases have no such field
-        raise _build_refusal("the last plan was made without a terminal, as by cron", name)
+        raise _build_refusal("the last plan was made without a terminal, for instance by cron", name)
     file = f" ({last['site_file']})" if "site_file" in last else ""
     return f"--plan last is {name}: {_format_sites(last)}{file}, planned at {last['time']}"
 

@@ -78,7 +78,7 @@ class ReviewedPlan:
         if not beside.is_dir():
             raise _build_plan_error(
                 f"{beside}: the reviewed plan of this apply is missing",
-                "pass --plan with the directory to which that record was moved, or with a new plan",
+                "if the plan's record was moved, give its new directory to --plan; otherwise give it a new plan",
             )
         return cls.of(beside)
 

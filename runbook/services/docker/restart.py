@@ -198,7 +198,7 @@ class DockerRestart:
         dropped = without_drop_in._find_dropped_options(given_up)
         if vital := [option for option in (*dropped, *without_drop_in._find_gained_options()) if _is_vital(option)]:
             raise StepFailed(
-                f"Docker is not restarted: its process and its unit differ in {describe_options(vital)}",
+                f"Docker is not restarted: the running daemon and its systemd unit differ in {describe_options(vital)}",
                 f"correct the unit; or drain the host, remove {drop_in}, and restart Docker by hand",
             )
         return change.with_gate(DROP, f"the unit no longer has {describe_options(dropped)}") if dropped else change

@@ -113,9 +113,7 @@ class _UpgradedUnit:
             if word in words and self.hop.desired in VersionRange(since):
                 places = f"{self.start.place} or {SETTINGS}"
                 hint = f"use {successor} in {places}; if Docker lacks it, upgrade to a version in between first"
-                raise StepFailed(
-                    f"{self.hop}: the new version does not start with `{word}`, which it has removed", hint
-                )
+                raise StepFailed(f"{self.hop}: the new version no longer supports `{word}`, and would not start", hint)
 
     def refuse_lost_settings(self) -> None:
         """Raise StepFailed if replacing the unit file would lose options or variables that Docker needs."""

@@ -358,7 +358,8 @@ def _refuse_removals(desired: App, reset: App) -> None:
         raise AppInvalid(
             f"{app_id(desired['id'])}: an update cannot remove {', '.join(stuck)}: Marathon keeps fields that are "
             "omitted",
-            "keep it in the definition; or delete the app, then create it: that ends its tasks and destroys its "
+            "keep these fields in the definition; or delete the app, then create it: "
+            "that ends its tasks and destroys its "
             "persistent volumes",
         )
 

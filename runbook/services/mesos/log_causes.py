@@ -297,7 +297,8 @@ OF_THE_PAST = (
     KnownCause(
         "mesos.restart-destroys-containers",
         "the slave could not read the cgroups of a task when it restarted, and destroyed its container",
-        hint="if /proc/self/cgroup has a line `0::`, use a kernel without it, or drain each slave before a restart",
+        hint="if /proc/self/cgroup has a line `0::`, use a kernel that does not show this line, "
+        "or drain each slave before a restart",
         on_host="cat /proc/self/cgroup",
         source=f"{_RECORDED}: slave-restart-destroys-docker-task.log",
         pattern=DESTROYED,

@@ -71,7 +71,9 @@ def paused_commits(console: SqlConsole) -> Iterator[LogPosition]:
     with SqlConsole(lambda: console.server) as side:
         try:
             if not poll(lambda: side.rows(_LONG_STATEMENTS) == [["0"]], seconds=PATIENCE):
-                raise PositionUnknown("a long statement was running, behind which all writers would have waited")
+                raise PositionUnknown(
+                    "commits were not paused: all writers would have had to wait for a long-running statement"
+                )
             side.rows(_PAUSE)
             position = read_position(side)
         except SqlFailed as error:

@@ -531,7 +531,7 @@ class RunGarbageCollector(Step):
             return None
         if self.approved is not None and (new := sorted((manifests | blobs) - self.approved)):
             raise StepFailed(
-                f"{first(new, 1)} became garbage after the approval; nothing was removed",
+                f"{first(new, 1)} became unreferenced after the list to remove was approved; nothing was removed",
                 "a tag was deleted or a push was interrupted meanwhile: repeat this command and review the new list",
             )
         lines = [f"-manifest {digest}\n" for digest in sorted(manifests)]

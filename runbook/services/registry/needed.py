@@ -69,13 +69,13 @@ class NeededContent:
         affected = [image.name for image in self.images if garbage & image.required.keys()]
         if used := [describe_use(name, self.users) for name in affected if name in self.users]:
             raise StepFailed(
-                f"a collection would remove {first(used, 5)}",
+                f"garbage collection would remove images that are in use: {first(used, 5)}",
                 "give these images a tag (`runbook console`), or omit `untagged`",
             )
         if conflict := find_conflict(self.images, garbage, self.untagged):
             raise StepFailed(*conflict)
         if linked := [str(name) for name in self._list_linked_manifests() if name.reference in garbage]:
-            raise StepFailed(f"a collection would remove {first(linked, 5)}, which no one has deleted", _MISSED)
+            raise StepFailed(f"garbage collection would remove {first(linked, 5)}, which no one has deleted", _MISSED)
 
     def _list_linked_manifests(self) -> list[ImageName]:
         """Return the manifests that link files protect from a collection, even in repositories that are not served."""

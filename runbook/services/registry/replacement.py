@@ -234,7 +234,7 @@ class RegistryContainer(ServiceContainer):
         name, target = settings.container, self._data_dir
         if (directory := settings.directory) is None:
             raise StepFailed(
-                f"{settings.problem}: a new container would not have them",
+                f"{settings.problem}: a new container would not have the registry's images",
                 "save the images with `runbook backup`, and go on only if it is complete: it will be the only copy. "
                 "Then remove the container, repeat this command, and restore the images",
             )

@@ -32,7 +32,7 @@ EMPTY_BLOB = KnownCause(
 EMPTY_LINK = KnownCause(
     "registry.link-empty",
     "a link file of the registry contains no digest",
-    hint="write into the file the digest that its path contains",
+    hint="take the digest from the file's path, and write it into the file",
     on_host="printf {digest} > {path}",
     source=_SOURCE,
 )

@@ -151,7 +151,7 @@ class ManagedMember(MemberService):
         if member.process is None and member.candidates:
             pid = member.candidates[-1].pid
             raise StepFailed(
-                f"process {pid} is the member, but {self.pid_file} does not name it: zkServer.sh cannot "
+                f"ZooKeeper runs as process {pid}, but {self.pid_file} does not contain that pid: zkServer.sh cannot "
                 "stop it, and would start a second one",
                 f"correct zookeeper.pid_dir; or, if the file was lost: echo {pid} > {quote(self.pid_file)}",
             )

@@ -78,7 +78,11 @@ def unit_of(host: HostFacts, process: ProcessDetails) -> str:
 def _make_absolute(process: ProcessDetails, path: str) -> str:
     """Return `path` as an absolute path, taking a relative one from the working directory of `process`."""
     if not path.startswith("/") and not process.directory:
-        raise FactUnknown(Process.program, f"/proc/{process.pid}/cwd is not readable")
+        raise FactUnknown(
+            Process.program,
+            f"ZooKeeper uses the relative path {path}, and its working directory /proc/{process.pid}/cwd is not "
+            "readable",
+        )
     return posixpath.join(process.directory, path)
 
 

@@ -186,7 +186,7 @@ def test_a_long_statement_costs_the_position_and_not_the_backup(shop: Bench, mon
             backups.append(saved(shop.part(), shop.store))
         finally:
             shop.sql(f"KILL QUERY {client.thread_id()}")
-    for backup, cause in zip(backups, ("a long statement", "could not be paused"), strict=True):
+    for backup, cause in zip(backups, ("long-running statement", "could not be paused"), strict=True):
         assert (backup.manifest.complete, position_of(backup)) == (True, None)
         assert cause in "".join(backup.manifest.uncovered)
 
@@ -200,7 +200,7 @@ def test_commits_are_not_paused_behind_the_statement_of_an_event(shop: Bench, mo
     running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'SELECT SLEEP%' AND time >= 1"
     try:
         until(lambda: shop.sql(running), seconds=60)
-        assert "a long statement" in "".join(saved(shop.part(), shop.store).manifest.uncovered)
+        assert "long-running statement" in "".join(saved(shop.part(), shop.store).manifest.uncovered)
     finally:
         shop.sql("SET GLOBAL event_scheduler = OFF", *(f"KILL {number}" for (number,) in shop.sql(running)))
 

@@ -405,7 +405,7 @@ def test_undoing_leaves_out_a_database_that_did_not_load(bank: Bank, monkeypatch
     bank.sql("INSERT INTO ledger VALUES (1)", "INSERT INTO other.t VALUES (1)")
     with monkeypatch.context() as patch:
         patch.setattr(SavedDatabase, "rows", lambda *_: iter(()))
-        with pytest.raises(StepFailed, match=r"^table bank\.ledger: still not"):
+        with pytest.raises(StepFailed, match=r"^table bank\.ledger: still different"):
             bank.restore(backup)
     bank.sql("INSERT INTO ledger VALUES (2)")
     bank.undo()
@@ -447,7 +447,7 @@ def test_database_stays_marked_if_one_table_cannot_take_its_place(bank: Bank, mo
         "run",
         lambda _: bank.sql("CREATE TABLE ledger (amount INT)", "INSERT ledger SET amount = 3"),
     )
-    with pytest.raises(StepFailed, match=r"table bank\.ledger: still not"):
+    with pytest.raises(StepFailed, match=r"table bank\.ledger: still different"):
         bank.restore()
     assert bank.sql("SELECT name, amount FROM customers, ledger") == [("Ann", 3)]
     assert bank.marked == ["table bank.ledger"]
@@ -503,7 +503,7 @@ def test_empty_database_stays_marked_if_no_table_loads(empty: Bench, monkeypatch
     bank.sql("DROP TABLE ledger")
     with monkeypatch.context() as patch:
         patch.setattr(SavedDatabase, "rows", lambda *_: iter(()))
-        with pytest.raises(StepFailed, match="still not as in the backup"):
+        with pytest.raises(StepFailed, match="still different from the backup"):
             bank.restore()
     assert bank.marked == ["table bank.ledger"]
     bank.restore()

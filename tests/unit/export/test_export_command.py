@@ -136,8 +136,8 @@ def test_an_occupied_directory_is_left_alone() -> None:
     Path("out/mine").unlink()
     Path("out/.git").mkdir()
     export(docker("/a"))
-    assert "another export: /a for kubernetes" in refusal(docker("/a"), target="compose")
-    assert "another export" in refusal(docker("/b"))
+    assert "a different export, of /a for kubernetes" in refusal(docker("/a"), target="compose")
+    assert "a different export" in refusal(docker("/b"))
     Path("out/apps/a.yaml").write_text("edited")
     assert "edited since the last export: apps/a.yaml" in refusal(docker("/a"))
 
@@ -230,7 +230,7 @@ def test_a_site_is_only_read_and_its_images_are_pinned(cluster: Loopback) -> Non
         (503, "", 3, "differs"),
         (200, "--new /queue={}", 2, "no running task of /queue is known"),
         (200, "--new /wep={}", 2, "did you mean /web?"),
-        (200, "--new /web:1={}", 2, "/web has no port 1"),
+        (200, "--new /web:1={}", 2, "/web has no port with index 1"),
     ],
 )
 def test_compare(cluster: Loopback, status: int, options: str, expected: int, summary: str) -> None:
@@ -242,7 +242,7 @@ def test_compare(cluster: Loopback, status: int, options: str, expected: int, su
 @pytest.mark.parametrize(
     ("check", "is_one_server", "expected", "summary"),
     [
-        ({"portIndex": 0}, True, 2, "the same address on both sides"),
+        ({"portIndex": 0}, True, 2, "(port index 0) are the same"),
         ({"portIndex": 1}, False, 2, "add --new /web:1=HOST:PORT"),
         ({"portIndex": 2}, False, 3, "1 of 2 probes the same, 1 not evaluated"),
     ],

@@ -85,7 +85,10 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ("verify sites --store s3://key:secret@bucket/runs", "the URL has a login or a query"),
         ("verify sites --store s3://key:secret/more@bucket/runs", "the URL has a login or a query"),
         ("verify sites --store nothing://runs", "Protocol not known"),
-        ("status sites --scheduler tcp://192.0.2.1:8786", "has no TLS, and whoever reaches it could run code"),
+        (
+            "status sites --scheduler tcp://192.0.2.1:8786",
+            "has no TLS, and anyone who can connect to it could run code",
+        ),
         ("status sites --scheduler 127.0.0.1:9", "is not the address of a scheduler"),
         ("status sites --scheduler tls://127.0.0.1:9", "--tls-ca: needed for tls://127.0.0.1:9"),
         ("scheduler tcp://0.0.0.0:8786", "has no TLS"),
@@ -386,7 +389,7 @@ def test_a_bad_earlier_record_stays_away_and_does_not_keep_a_later_one_away(top,
         closing.close(record.begin(top / "other/a", Site.load(top / "sites/a.yml"), Mode.PLAN, middle.name))
         store.send(top / "other/a")
     (problem,) = store.fetch(home, last.name, latest)
-    assert ("ReadError" if fate == "damaged" else "not the one that the worker closed") in problem
+    assert ("ReadError" if fate == "damaged" else "another SHA-256 than the worker reported") in problem
     assert [place.name for place in record.all_of(home)] == [first.name, last.name]
 
 
@@ -411,7 +414,7 @@ def test_a_resumed_record_replaces_its_earlier_attempt_and_nothing_else(top, sto
     store.send(directory.parent)
     store.fetch(top / "home/a", directory.name, digest)
     assert len(record.history_of(top / "home/a" / directory.name).attempts) == 2
-    with pytest.raises(RecordError, match="differs from the worker's record, and is kept"):
+    with pytest.raises(RecordError, match="differs from the worker's record, and was not overwritten"):
         store.fetch(other.parent, directory.name, digest)
 
 
@@ -447,7 +450,7 @@ def test_a_damaged_record_does_not_get_a_place(top, damage, message):
 
 def test_an_intact_record_with_another_digest_is_refused(top):
     directory, _ = closed_record(top, 0)
-    with pytest.raises(RecordError, match="not the one that the worker closed"):
+    with pytest.raises(RecordError, match="another SHA-256 than the worker reported"):
         transfer.require_intact(directory, "0" * 64)
 
 

@@ -75,7 +75,7 @@ def test_a_site_is_not_begun_again_whatever_was_deleted(send):
     for number, directory in ((2, RECORDS / name(1)), (3, RECORDS)):
         shutil.rmtree(directory)
         answer = send(number)
-        assert (answer.begun, f"{name(1)}: removed from the worker" in answer.error) == (True, True)
+        assert (answer.begun, f"{name(1)}: this record no longer exists on the worker" in answer.error) == (True, True)
     shutil.rmtree("outputs")
     with pytest.raises(RunbookError, match="the worker's outputs were deleted"):
         send(4)
@@ -101,7 +101,7 @@ def test_the_record_of_a_worker_that_kept_no_log_is_found(send):
     assert send(2).record == name(1)
     for directory in ("outputs/sites/.jobs", RECORDS):
         shutil.rmtree(directory)
-    assert "removed from the worker" in send(3, begun=True).error
+    assert "no longer exists on the worker" in send(3, begun=True).error
     assert applied(Path()) == {"a": 1}
 
 

@@ -51,7 +51,7 @@ HARMFUL = {
     "container": "or, to give them up: docker rm -f {name}",
     "data directory": "look at the files; empty the directory, or choose another mysql.volume",
     "znodes": "delete unused znodes; members load them all at startup",
-    "app": "keep it in the definition; or delete the app, then create it",
+    "app": "keep these fields in the definition; or delete the app, then create it",
     "package": "remove it first: yum remove docker-selinux",
 }
 

@@ -150,7 +150,7 @@ def test_a_plan_is_bound_to_the_routes(tmp_path: Path, line: str, same_operator:
         (["one plan here", "two plan here"], True, ""),
         (["one plan here", "one apply here", "two plan here"], False, ""),
         (["one plan here ann@elsewhere", "two plan here"], False, ""),
-        (["one plan here", "one plan other"], True, "not from this terminal"),
+        (["one plan here", "one plan other"], True, "was made elsewhere"),
         (["one empty here", "two plan here"], False, ""),
         (["one plan -"], True, "without a terminal"),
         (["one plan here", "one backup -", "two plan here"], False, "is for two, but your plan for one"),
@@ -186,7 +186,7 @@ def test_last_is_refused_if_another_plan_may_be_meant(
     [
         ("ba", "here", ""),
         ("abc", "here", "is for a, b, c, but your plan for a, b was"),
-        ("ab", "", "not from this terminal"),
+        ("ab", "", "was made elsewhere"),
     ],
 )
 def test_the_last_plan_of_a_fleet_has_the_same_rules(

@@ -231,7 +231,7 @@ def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
         (DockerPackage("docker-ce", "24.0.9-1"), plain(), "drops the storage driver devicemapper"),
         (DockerPackage("docker-ce"), plain(), "set docker.package to docker-engine"),
         (DockerPackage("docker-engine", "1.12.6-1"), with_drop_in(plain()), "has -H fd://"),
-        (DockerPackage("docker-ce", "19.03.9-1"), with_drop_in(plain()), "does not start with `daemon`"),
+        (DockerPackage("docker-ce", "19.03.9-1"), with_drop_in(plain()), "no longer supports `daemon`"),
         (DockerPackage("docker-engine", "1.12.6-1"), engine(docker("-g /a", "-g /a"), edited=True), "lose --data-root"),
         (DockerPackage("docker-ce", "19.03.9-1"), unknown(InstalledPackage), "could not ask rpm"),
         (DockerPackage("docker-ce", "19.03.9-1"), engine(docker("", "")).write(SETTINGS, HOSTS), "also sets hosts"),

@@ -58,7 +58,7 @@ MISTAKES = {
     "HostName %x": "unknown token %x",
     "ProxyJump a:b:c": "is not a jump host",
     "ProxyJump bastion": "form a loop",
-    "Include {config}": "nested more than",
+    "Include {config}": "included more than",
     "IdentityFile ${{RUNBOOK_NOT_SET}}/id": "RUNBOOK_NOT_SET is not set",
     "RevokedHostKeys /revoked": "not supported",
 }

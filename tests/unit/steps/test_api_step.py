@@ -109,7 +109,7 @@ def test_a_change_that_differs_from_the_approved_one_is_not_made() -> None:
 
 
 def test_a_change_counts_only_if_the_service_shows_it(emitted: list[events.Event]) -> None:
-    with pytest.raises(StepFailed, match="still shows"):
+    with pytest.raises(StepFailed, match="this difference remains"):
         run(Value("new"), Service(stuck=True), Mode.APPLY, Approval())
     assert statuses(emitted)[0][1] == "failed"
 

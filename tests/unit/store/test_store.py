@@ -158,7 +158,7 @@ def test_a_missing_or_wrong_key_is_named(store: Store, key: Path, tmp_path: Path
 @pytest.mark.parametrize("kind", [Recipients, Identities])
 def test_a_private_key_in_place_of_its_file_is_not_shown(kind: type[Recipients | Identities], key: Path) -> None:
     for text in (str(pyrage.x25519.Identity.generate()), key.read_text()):
-        with pytest.raises(BackupError, match="in place of a file") as refused:
+        with pytest.raises(BackupError, match="instead of a file's path") as refused:
             kind.of([text])
         assert max(text.split(), key=len) not in str(refused.value)
 

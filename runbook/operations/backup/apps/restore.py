@@ -188,10 +188,12 @@ class AppImages:
         """Raise StepFailed if the image is missing, or if that is unknown and the app would be deleted first."""
         image = ImageName.parse(image_of(item.app.definition))
         if obstacle := self.obstacle(item, ()):
-            raise StepFailed(f"not changed, because {obstacle}", "then restore the app again")
+            raise StepFailed(f"not changed, because {obstacle}", "fix this cause, then restore the app again")
         if item.deletes and self._needs_site_image(item) and not self._answers:
             hint = "start the registry, and restore the app again"
-            raise StepFailed(f"not deleted, because the registry cannot be asked for its image {image}", hint)
+            raise StepFailed(
+                f"not deleted, because the registry does not answer, and may lack the app's image {image}", hint
+            )
 
     def obstacle(self, item: AppRestore, coming: Collection[str]) -> str:
         """Query the registry, and describe the image that an app lacks; empty if it lacks none. `coming`: the items

@@ -216,14 +216,16 @@ class DataPart(RestorablePart):
             resolved = AppDirectory(directory.host, directory.examine(self.hosts).resolved)
             if not target.directory.contains(resolved):
                 message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
-                raise BackupError(message, "restore again: the new plan replaces the link's target, so review it")
+                raise BackupError(
+                    message, "restore again, and review the new plan: it replaces the directory to which the link leads"
+                )
 
     def _require_as_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
         """Return a directory's summary after a resumed switch. Raises StepFailed if it differs from the backup."""
         current = target.directory.summary(self.hosts)
         if current != self._summarize_saved(backup, target):
             message = f"{target.directory} differs from the backup: it was changed after a restore was interrupted"
-            raise StepFailed(message, "restore again: the changed files are then moved aside and kept")
+            raise StepFailed(message, "restore again; that moves the changed files aside, and keeps them")
         return current
 
     def _select_saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:

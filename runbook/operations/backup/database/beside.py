@@ -131,10 +131,15 @@ class DatabaseBeside(DatabasePart):
         if existing := self._describe_namesake(database for (database,) in console.rows("SHOW DATABASES;")):
             raise BackupError(f"{existing} exists, and --into overwrites nothing", hint)
         if saved := self._describe_namesake(item.database for item in self._load_saved(backup).items):
-            raise BackupError(f"{saved} is in the backup", f"{hint}; to get it back, restore without --into")
+            raise BackupError(
+                f"--into cannot use this name: {saved} is in the backup, and its clients could write to the copy",
+                f"{hint}; to get that database back, restore without --into",
+            )
         for parent, keys in referring_keys(console).items():
             if parent.database.lower() == name:
-                raise BackupError(f"a foreign key of {keys[0].child.path} refers to {parent.path}", hint)
+                raise BackupError(
+                    f"--into cannot use this name: a foreign key of {keys[0].child.path} refers to {parent.path}", hint
+                )
 
     def _describe_namesake(self, databases: Iterable[str]) -> str | None:
         """Describe the one of `databases` that is named like `into`, ignoring case; None if there is none."""

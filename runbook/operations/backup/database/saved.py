@@ -170,7 +170,7 @@ class _SavedDump(SavedDatabase):
         except StepFailed as error:
             raise SqlFailed(str(state.item), 0, error.message) from error
         if dumped is None or dumped.total is None:
-            raise SqlFailed(str(state.item), 0, "mysqldump did not print it")
+            raise SqlFailed(str(state.item), 0, "it is missing from the output of mysqldump")
         return dumped.total
 
     def server_sum(self, state: ItemState) -> RowSum | None:

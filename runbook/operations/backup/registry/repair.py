@@ -98,7 +98,7 @@ class RegistryRepair:
             registry.manifest(name.repository, manifest.digest)
         if self._fetch_current_digest(image) not in (None, image.current, image.digest):
             raise StepFailed(
-                f"{name} was pushed during the restore, and is kept",
+                f"{name} was pushed during the restore, and was not overwritten",
                 "to replace it with the saved image, repeat this command",
             )
         registry.copy(self._saved, image.manifests[0], name.reference, self._copied)

@@ -32,7 +32,9 @@ class UncountedPackages:
                 self._verdicts[entry.stored] = self._is_hollow(backup, name)
         if hollow := [name for name, entry in uncounted.items() if self._verdicts[entry.stored]]:
             message = f"backup {backup.id} has packages without their files: {', '.join(hollow)}"
-            raise BackupError(f"{message}; a new backup rebuilds them", "do not install the software of this backup")
+            raise BackupError(
+                f"{message}", "do not install the software of this backup; make a new one, which rebuilds them"
+            )
         return [name for name, entry in uncounted.items() if self._verdicts[entry.stored] is None]
 
     def _is_hollow(self, backup: Backup, name: str) -> bool | None:

@@ -120,7 +120,9 @@ class MarathonZnodes(RestorablePart):
                     saved |= {"text": f"{summary}; half of a state, which cannot be restored", "unfinished": True}
                 return saved
         hint = "suspend apps whose tasks keep failing, or stop all instances of Marathon, and back up again"
-        raise BackupError(f"Marathon's znodes gave no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
+        raise BackupError(
+            f"could not make a consistent copy of Marathon's znodes in {ATTEMPTS} attempts: {reason}", hint
+        )
 
     def _check_no_deployment(self) -> CheckOutcome:
         """Check that Marathon is stopped, or runs no deployment."""
@@ -208,7 +210,7 @@ class MarathonZnodes(RestorablePart):
         saved = StateSummary.of(parsed(backup.chunks(ENTRY)))
         if not saved.count:
             message = f"backup {backup.id} has no znode, so its restore would only delete Marathon's state"
-            raise BackupError(message, "name a backup from before the state was lost with --backup")
+            raise BackupError(message, "with --backup, name a backup that was made before the state was lost")
         if saved.is_unfinished:
             message = f"backup {backup.id} has half of Marathon's state: it was made before a restore had finished"
             raise BackupError(message, "name an earlier backup with --backup")
@@ -399,6 +401,6 @@ def _require_framework(state: ClusterState, saved: str | None, current: str | No
         frameworks = ", ".join(sorted({task.framework_id for task in tasks}))
         raise StepFailed(
             f"the backup has the framework id {saved or 'none'}, but {plural(len(tasks), 'task')} of {frameworks} "
-            "would keep running, and would start a second time",
+            "would keep running, and the restored Marathon would start duplicates",
             hint,
         )

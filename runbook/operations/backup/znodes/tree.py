@@ -198,7 +198,10 @@ def require_writable(znodes: Iterable[SavedZnode], digests: Iterable[Secret]) ->
     for znode in znodes:
         if (parent := znode.path.rpartition("/")[0]) in closed:
             message = f"the saved ACL of {parent or 'the root znode'} would deny this machine access"
-            raise BackupError(message, "set marathon.zk_digest as it was at the backup, or use a later backup")
+            raise BackupError(
+                message,
+                "set marathon.zk_digest to the value that it had when the backup was made, or use a later backup",
+            )
         if not _may_grant(znode.acl, own, _OF_PARENTS):
             closed.add(znode.path)
 

@@ -113,7 +113,7 @@ def _refuse_incomplete_pairs(declared: set[str], written: Flags) -> None:
         is_set = name in written.upcoming and written.upcoming[name].value != "false"
         if is_set and other not in written.upcoming:
             message = f"{written.source.unit} does not start with --{name} unless --{other} is set too"
-            raise StepFailed(message, "set both under the daemon's `flags` in the parameters")
+            raise StepFailed(message, "set both flags under the daemon's `flags` in the parameters")
 
 
 def is_satisfied(name: str, setting: Setting | None, flags: Flags) -> bool:

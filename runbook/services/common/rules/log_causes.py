@@ -71,7 +71,7 @@ JAVA_OPTIONS = KnownCause(
 NO_LIBRARY = KnownCause(
     "daemon.library-missing",
     "a library of the daemon is missing",
-    hint="reinstall the package of the library in the evidence, then start {program}",
+    hint="reinstall the package that provides the missing library, then start {program}",
     on_host="ldconfig -p",
     source="ld.so(8); java.lang.UnsatisfiedLinkError",
     pattern=re.compile(r"error while loading shared libraries|UnsatisfiedLinkError"),

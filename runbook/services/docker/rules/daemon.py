@@ -30,7 +30,7 @@ _READS_EMPTY = (23, 0)
 HUNG = KnownCause(
     "docker.hung",
     "Docker hangs",
-    hint=f"the host answers, so look for blocked storage in dmesg; otherwise restart Docker. {RESTART_HARM}",
+    hint=f"look for blocked storage in dmesg; if there is none, restart Docker. {RESTART_HARM}",
     on_host="dmesg | tail -n 50",
     source="mantl/mantl#1490",
     kind=Kind.EFFECT,
@@ -38,7 +38,7 @@ HUNG = KnownCause(
 NO_SOCKET = KnownCause(
     "docker.socket-gone",
     "Docker runs, but its socket is gone",
-    hint=f"only a restart creates it again, first of docker.socket if that exists. {RESTART_HARM}",
+    hint=f"to recreate the socket, restart docker.socket (if the host has that unit) and then Docker. {RESTART_HARM}",
     on_host="pgrep -af containerd-shim",
     source="unix(7): a server keeps listening at a socket whose file was removed",
 )

@@ -27,7 +27,7 @@ _OUTSIDE = "203.0.113.1"
 CHAINS_GONE = KnownCause(
     "docker.chains-gone",
     "firewalld or another program removed the iptables rules of Docker",
-    hint=f"a restart of Docker writes them again. {RESTART_HARM}",
+    hint=f"restart Docker, which writes the rules again. {RESTART_HARM}",
     on_host="docker ps",
     source="moby/moby#16816",
     pattern=re.compile(r"No chain/target/match by that name"),
@@ -51,7 +51,7 @@ BRIDGE_DOWN = KnownCause(
 BRIDGE_GONE = KnownCause(
     "docker.bridge-gone",
     "Docker's bridge, or its address, is gone",
-    hint=f"a restart of Docker creates it again. {RESTART_HARM}",
+    hint=f"restart Docker, which creates the bridge again. {RESTART_HARM}",
     on_host="docker ps",
     source="Docker 1.11.2, 'Customize the docker0 bridge'",
 )

@@ -95,7 +95,8 @@ class DataWriters:
         if other.name == self._mysql and self._has_databases(other.volume):
             raise StepFailed(
                 f"{name} would write to {volume}, where MySQL ({other.name}) has its data in {other.volume}",
-                "give the app another directory, mount it read-only, or tie the app to another host of the parameters",
+                "give the app another directory, mount it read-only, "
+                "or constrain the app to another host listed in `hosts`",
             )
         if name == self._mysql and other.runs and self._has_databases(volume):
             raise StepFailed(

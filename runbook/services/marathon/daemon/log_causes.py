@@ -28,7 +28,7 @@ UNKNOWN_FLAG = KnownCause(
 INVALID_FLAG = KnownCause(
     "marathon.invalid-flag",
     "a flag is given twice (by a file and by a variable MARATHON_*), or its value has the wrong type",
-    hint="correct the variable in /etc/default/marathon, or up to 1.4 the file in /etc/marathon/conf",
+    hint="correct the variable in /etc/default/marathon, or (up to Marathon 1.4) the file in /etc/marathon/conf",
     on_host=FLAG_FILES,
     source="scallop; bin/marathon-framework",
     pattern=re.compile(r"Bad arguments for option '"),
@@ -114,7 +114,8 @@ OF_MARATHON = (
     KnownCause(
         "marathon.state-too-new",
         "a later version of Marathon has written the state in ZooKeeper",
-        hint="install the later version again; to keep this one, restore a backup of the state from before the upgrade",
+        hint="install the later version again; to stay on the installed version, "
+        "restore a backup of the state from before the upgrade",
         on_host=LOG,
         source="Marathon 1.8.222, Migration.scala",
         pattern=re.compile(r"Migration from .* is not supported as it is newer"),

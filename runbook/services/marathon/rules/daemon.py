@@ -13,7 +13,8 @@ from runbook.steps.services import Guard
 RESTORING = KnownCause(
     "daemon.restore-unfinished",
     "a restore of Marathon's znodes has not finished, and blocks its start",
-    hint=f"unless it still runs, {restore_guard.HINT}. Do not remove the drop-in: on half of its state, Marathon "
+    hint=f"unless the restore is still running, {restore_guard.HINT}. Do not remove the drop-in: "
+    "on half of its state, Marathon "
     "kills tasks",
     on_host="cat {path}",
     source="systemd.unit(5), AssertPathExists=",
@@ -26,7 +27,9 @@ class MarathonDaemon(HostDaemon):
     role, area, name, chapter = "marathon", Area.MARATHON, "marathon", "4"
     callers = ("marathon",)
     port_flag = "https?_port"
-    start_by_hand = "Check that no restore of its znodes is unfinished: on half of its state, Marathon kills tasks"
+    start_by_hand = (
+        "Check that no restore of its znodes is unfinished: with a half-restored state, Marathon kills tasks"
+    )
     guard_needs_files = False
     blocks: ClassVar = {restore_guard.DROP_IN: RESTORING}
 

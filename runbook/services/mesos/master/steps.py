@@ -65,7 +65,8 @@ def quorum_consequence(before: int, after: int) -> str:
         raise StepFailed(
             f"this master has run with quorum {before}, expected {after}: switching to or from single-master mode "
             "loses the registry, and masters with different logs corrupt it",
-            "if the registry may be lost (slaves register again; maintenance schedules and quotas are lost), stop all "
+            "if you accept losing the Mesos registry (slaves register again; "
+            "maintenance schedules and quotas are lost), stop all "
             "masters, move replicated_log away from the work_dir of each, then repeat this command",
         )
     if abs(before - after) > 1:
@@ -172,7 +173,7 @@ class WorkDir(File):
         desired = self._bytes.decode().strip()
         if before.startswith("/") and has_replica(host, before) and not has_replica(host, desired):
             raise StepFailed(
-                f"{self.path} is {before}, expected {desired}; its replica of the registry's log is in {before}",
+                f"{self.path} is {before}, expected {desired}; this master's replicated log is still in {before}",
                 f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
                 f"mv {quote(before)}/replicated_log {quote(desired)}/; then repeat this command",
             )

@@ -29,7 +29,7 @@ OTHER_ZNODE = KnownCause(
     "mesos.zk-url-wrong",
     "the daemon looks for its cluster at another place in ZooKeeper",
     hint="if the parameters are right, first stop the daemon: only then does chapter {chapter} restore the value. "
-    "Tasks that it has at the other place are lost, and a master there may be part of another quorum",
+    "Its tasks in the other cluster are lost, and a master there may be part of another quorum",
     command=_APPLY,
     source="the daemon's URL of ZooKeeper, compared with the parameters",
 )
@@ -43,14 +43,15 @@ FOREIGN_IP = KnownCause(
 QUORUM = KnownCause(
     "master.quorum-wrong",
     "the master has another quorum than the parameters",
-    hint="chapter 2 sets it, and restarts the masters in a safe order; with too small a quorum the log can split",
+    hint="apply chapter 2, which sets the quorum and restarts the masters in a safe order; "
+    "with too small a quorum the log can split",
     command=ApplyCommand(2),
     source="Mesos 0.28.0, docs/configuration.md; yeasy/docker_practice#429",
 )
 NO_CONTAINERIZER = KnownCause(
     "slave.no-containerizer",
     "the slave lacks the containerizer docker, so Docker tasks fail there",
-    hint="chapter 3 sets it, and restarts the slave",
+    hint="apply chapter 3, which sets the containerizers and restarts the slave",
     command=apply(3),
     source="daskos/mentor#41",
 )

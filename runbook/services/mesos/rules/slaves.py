@@ -22,7 +22,7 @@ MISSING = KnownCause(
 IN_MAINTENANCE = KnownCause(
     "slave.in-maintenance",
     "the slave was drained, and has not been returned",
-    hint="return it once the work on {host} is done",
+    hint="once the maintenance of {host} is done, return the slave to service",
     command="runbook operate return_slaves SITE -p hosts={host}",
     source="'Maintenance Primitives' of Mesos' documentation",
     severity=Severity.WARNING,

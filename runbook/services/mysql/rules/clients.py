@@ -107,7 +107,7 @@ NEARLY_FULL = replace(
 READ_ONLY = KnownCause(
     "mysql.read-only",
     "the server is read-only",
-    hint="allow writes again, unless they were stopped for a migration: two servers that accept writes diverge",
+    hint="allow writes again, but not if they were stopped for a migration: two servers that accept writes diverge",
     on_host=_build_root_command("SET GLOBAL read_only = 0"),
     source="the server's variable read_only",
 )
@@ -129,7 +129,8 @@ RECOVERY_LEFT_ON = replace(
 LOCKED = KnownCause(
     "mysql.locked",
     "a lock keeps clients from writing",
-    hint="unless a backup or a restore is running, end the connection that holds it with KILL ID, which rolls its "
+    hint="unless a backup or a restore is running, use KILL ID to end the connection that holds the lock, "
+    "which rolls its "
     "transaction back",
     on_host=_build_root_command("{verb} {operand}"),
     source="the states in the server's process list",

@@ -68,7 +68,8 @@ DATA_DENIED = KnownCause(
 DATA_GONE = KnownCause(
     "mysql.data-gone",
     "the data of the running server is no longer in its directory",
-    hint="move or mount it back to {directory}, or take a backup now. Until then do not restart the server: it would "
+    hint="move or mount the data back to {directory}, or take a backup now. Until then do not restart the server: "
+    "it would "
     "initialise an empty database",
     on_host="ls -la {directory} {directory}/..",
     source="docker-entrypoint.sh of docker-library/mysql",

@@ -17,7 +17,8 @@ from runbook.views.headroom import Gauge
 CLOCK_WRONG = KnownCause(
     "host.clock-wrong",
     "the clock is wrong",
-    hint="start chronyd or ntpd, which correct it in small steps; setting it at once can expire sessions of ZooKeeper",
+    hint="start chronyd or ntpd, which correct the clock in small steps; "
+    "a jump of the clock can expire sessions of ZooKeeper",
     on_host="timedatectl status",
     source="deis/deis#3634",
     kind=Kind.RISK,

@@ -69,7 +69,8 @@ OF_STORAGE = (
     KnownCause(
         "registry.cannot-write",
         "the registry's disk is full, or its file system fails",
-        hint="free space or inodes for {directory}, as by deleting tags and collecting garbage; after errors in dmesg, "
+        hint="free space or inodes for {directory}, for instance by deleting tags and collecting garbage; "
+        "after errors in dmesg, "
         "repair the file system and restart {container}",
         on_host="df -h {directory}; df -i {directory}",
         source="errno(3): ENOSPC, EDQUOT, EROFS, EIO",

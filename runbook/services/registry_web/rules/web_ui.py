@@ -73,7 +73,7 @@ OF_JAVA = (
 OTHER_REGISTRY = KnownCause(
     "web-ui.other-registry",
     "its variables name another registry",
-    hint="replace {container} by one with the variables of the parameters",
+    hint="replace {container} with a container whose variables match the parameters",
     command=APPLY,
     source="the 2016 guide, 8.3.4",
 )

@@ -39,7 +39,7 @@ WRONG_DYNAMIC_MEMBERS = KnownCause(
 NO_DYNAMIC_FILE = KnownCause(
     "zookeeper.dynamic-file-missing",
     "the dynamic file is missing",
-    hint="restore {path} from another member, then start",
+    hint="restore {path} from another member, then start ZooKeeper",
     on_host="ls -l {conf}",
     source="recorded from ZooKeeper 3.8.0: dynamic-missing.log",
 )

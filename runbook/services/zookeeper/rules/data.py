@@ -43,7 +43,7 @@ DAMAGED = KnownCause(
 GONE = KnownCause(
     "zookeeper.data-gone",
     "the data files of the running member are gone",
-    hint="{how}. Do not stop another member until then: this one may exit at the next election",
+    hint="{how}. Until that is done, do not stop another member: this one may exit at the next election",
     on_host="ls -la {stores}",
     source="4paradigm/OpenMLDB#2121; provoked with ZooKeeper 3.8.0",
 )

@@ -22,7 +22,8 @@ _SOURCE = "zkServer.sh and zkEnv.sh of 3.4.6"
 PID_REUSED = KnownCause(
     "zookeeper.pid-reused",
     "stale pid file: another process now has that pid",
-    hint="remove {path}, then start; do not run zkServer.sh stop or restart first: it would kill -9 that process",
+    hint="remove {path}, then start ZooKeeper; do not run zkServer.sh stop or restart first: "
+    "it would kill -9 that process",
     on_host="rm {path}",
     source=_SOURCE,
 )

@@ -21,7 +21,8 @@ _VERIFY = "runbook verify SITE --chapters 1"
 NO_QUORUM = KnownCause(
     "zookeeper.no-quorum",
     "ZooKeeper has no quorum",
-    hint="start the members that are down, and restart none that runs. If enough run, they may be electing a leader: "
+    hint="start the members that are down, but do not restart a running one. If a majority runs, "
+    "they may be electing a leader: "
     "look again in 20 s",
     command=_VERIFY,
     source=_SOURCE,

@@ -109,7 +109,7 @@ def test_adopting_again_keeps_the_key_and_overwrites_nothing(cluster: Cluster) -
     Path("mine.yml").unlink()
     del before[Path("mine.yml")]
     cluster.apps[0]["env"] = {"DB_PASSWORD": "changed-meanwhile"}
-    assert "has another secret than the current apps.hello.env.DB_PASSWORD" in adopt(ALL).output
+    assert "differs from the current value of apps.hello.env.DB_PASSWORD" in adopt(ALL).output
     assert written() == before
 
 

@@ -793,7 +793,7 @@ def test_a_restore_without_effect_is_not_recorded_as_a_change(
     cluster["apps"] = ""
     InMemory.hooks["apps.restore"] = lambda: cluster.update(apps="")
     emitted.clear()
-    with pytest.raises(StepFailed, match="apps: still not as in the backup"):
+    with pytest.raises(StepFailed, match="apps: still different from the backup"):
         restore()
     assert of_kind(emitted, "step", "status") == ["ok", "failed", "failed"]
 

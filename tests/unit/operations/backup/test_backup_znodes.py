@@ -175,17 +175,19 @@ def test_a_deployment_during_each_walk_fails_the_part(
 ) -> None:
     answers = iter([True, False] * znodes.ATTEMPTS)
     monkeypatch.setattr(part, "_check_no_deployment", lambda: CheckOutcome(next(answers), "Marathon is deploying /web"))
-    with pytest.raises(BackupError, match="no consistent copy in 5 attempts: Marathon is deploying /web"):
+    with pytest.raises(
+        BackupError, match="consistent copy of Marathon's znodes in 5 attempts: Marathon is deploying /web"
+    ):
         saved(part, tmp_path)
 
 
 @pytest.mark.parametrize(
     ("state", "message"),
     [
-        ({"frameworks": [framework(OTHER, LATER)]}, "would start a second time"),
+        ({"frameworks": [framework(OTHER, LATER)]}, "would start duplicates"),
         (
             {"frameworks": [], "unregistered_frameworks": [OTHER], "orphan_tasks": framework(OTHER, LATER)["tasks"]},
-            "would start a second time",
+            "would start duplicates",
         ),
         ({"frameworks": [], "completed_frameworks": [framework(FRAMEWORK)]}, "refuses its id"),
     ],

@@ -182,7 +182,7 @@ def test_an_edited_file_is_not_replaced() -> None:
     bundle("unpack backups --to out")
     assert "0 new files" in bundle("unpack backups --to out")
     Path("out/parameters/site.yml").write_text("name: edited\n")
-    assert "site.yml would be replaced" in bundle("unpack backups --to out", 1)
+    assert "site.yml would be overwritten" in bundle("unpack backups --to out", 1)
     assert Path("out/parameters/site.yml").read_text() == "name: edited\n"
 
 

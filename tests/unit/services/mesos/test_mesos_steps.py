@@ -157,7 +157,7 @@ def test_a_work_dir_changes_only_with_the_replica_of_the_log(host: LocalHost, tm
     step = WorkDir(f"{tmp_path}/work_dir", f"{new}\n", owner=ME, group=MY_GROUP)
     assert host.plan(step) is not None  # the master never ran
     (old / "replicated_log").mkdir(parents=True)
-    message = rf"(?s)replica of the registry's log is in {old}.*mv {old}/replicated_log {new}/"
+    message = rf"(?s)replicated log is still in {old}.*mv {old}/replicated_log {new}/"
     with pytest.raises(StepFailed, match=message):
         host.plan(step)
     new.mkdir()

@@ -190,7 +190,7 @@ def test_the_collector_removes_only_approved_garbage(printed: str, new: str) -> 
     """A tag was deleted, or an index of images without tags was pushed, after the approval."""
     approved = frozenset({A, B, C})
     assert RunGarbageCollector("registry", approved=approved).plan(printed) is not None
-    with pytest.raises(StepFailed, match=f"{new} became garbage after the approval; nothing was removed"):
+    with pytest.raises(StepFailed, match=f"{new} became unreferenced after the list .*; nothing was removed"):
         RunGarbageCollector("registry", approved=approved - {new}).plan(printed)
 
 
