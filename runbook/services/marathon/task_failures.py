@@ -144,7 +144,8 @@ NO_COMMAND = _define_status_cause(
 NO_EXECUTOR = _define_status_cause(
     "executor-ends",
     "tasks end without a reason in their status",
-    "Mesos 0.28 gives the cause only in the slave's log on {host}; a Docker task needs the containerizer docker there",
+    "read the slave's log on {host}, where Mesos 0.28 gives the cause: for instance a reboot, or a Docker task on a "
+    "slave without the containerizer docker",
     "Mesos 0.28.0, src/slave/slave.cpp",
 )
 LOST = _define_status_cause(

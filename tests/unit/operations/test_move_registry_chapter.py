@@ -216,7 +216,7 @@ def test_image_that_someone_deployed_meanwhile_is_not_reverted(move: Move) -> No
     move.new.push("shop", "1", "v1")
     move.add_app("/shop", f"{OLD}/shop:1")
     move.answer = lambda request: move.add_app("/shop", f"{OLD}/shop:2") is None
-    with pytest.raises(StepFailed, match="meanwhile"):
+    with pytest.raises(StepFailed, match="during the move"):
         move.operation()._move_apps()
     assert move.image("/shop") == f"{OLD}/shop:2"
 

@@ -182,7 +182,7 @@ def test_an_operation_that_would_install_is_refused_without_rpm(two_hosts: Hosts
 def test_without_a_journal_syslog_shows_a_stalled_marathon() -> None:
     offered, defeated, joined, _ = EVENTS
     host = ModelHost(platform=UBUNTU)
-    with pytest.raises(FactUnknown, match="no journal"):
+    with pytest.raises(FactUnknown, match="neither a journal"):
         is_stalled(host.facts())
     host.write("/var/log/syslog", "")
     for events, expected in {(defeated, joined): True, (defeated, offered, joined): False}.items():

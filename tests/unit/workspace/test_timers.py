@@ -220,7 +220,7 @@ def test_a_failed_installation_claims_no_timers(system: Path) -> None:
     result = init("--install")
     assert (result.exit_code, "the timers are active" in result.output) == (1, False)
     system.rename("gone")
-    assert "systemd does not run" in init("--install").output
+    assert "not booted with systemd" in init("--install").output
 
 
 # alarms

@@ -33,7 +33,7 @@ class UncountedPackages:
         if hollow := [name for name, entry in uncounted.items() if self._verdicts[entry.stored]]:
             message = f"backup {backup.id} has packages without their files: {', '.join(hollow)}"
             raise BackupError(
-                f"{message}", "do not install the software of this backup; make a new one, which rebuilds them"
+                message, "do not install the software of this backup; make a new one, which rebuilds them"
             )
         return [name for name, entry in uncounted.items() if self._verdicts[entry.stored] is None]
 
