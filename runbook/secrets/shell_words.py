@@ -81,10 +81,11 @@ class ShellText:
     documents: where the bodies of here-documents stand, each from the line break before it.
     malformed_from: the beginning of the first line with a quote or a substitution that is never closed, if any.
 
-    With `places`, lines may be left out that have none of these positions and stand alone. They must include each `<<`.
+    `places` are offsets of interest, and must include each `<<`. A self-contained line without one may be skipped.
     """
 
     def __init__(self, text: str, places: Sequence[int] | None = None) -> None:
+        """Parse `text` into `commands`."""
         self.text = text
         self._places = places
         self.documents: list[tuple[int, int]] = []

@@ -15,17 +15,18 @@ WantedItems = Mapping[str, Callable[[str], bool]]
 
 
 def last(backups: Sequence[Backup], parts: Collection[str], wanted: WantedItems) -> Backup | None:
-    """Return the newest of `backups` (oldest first) that is usable for `parts`, by default its own; or None.
+    """Return the newest of `backups` (oldest first) that is usable for `parts` and the `wanted` items; or None.
 
-    Backups made by a restore never count, and those dated in the future only if all are.
+    If both are empty, each backup is judged by the parts that it attempted. Backups made by a restore never count, and
+    those dated in the future only if all are.
     """
-    scheduled = [backup for backup in backups if not backup.manifest.before_restore]
+    regular = [backup for backup in backups if not backup.manifest.before_restore]
     # If all are dated in the future, the clock of this machine is the likelier one to be wrong.
-    routine = [backup for backup in scheduled if not backup.manifest.is_future] or scheduled
-    while routine:
-        backup = routine.pop()
+    candidates = [backup for backup in regular if not backup.manifest.is_future] or regular
+    while candidates:
+        backup = candidates.pop()
         manifest = backup.manifest
-        earlier = [other.manifest for other in routine if other.manifest.site == manifest.site]
+        earlier = [other.manifest for other in candidates if other.manifest.site == manifest.site]
         needed = {*parts, *wanted} or manifest.attempted
         if all(_is_usable_for(manifest, part, wanted.get(part), earlier) for part in needed):
             return backup

@@ -176,7 +176,8 @@ class SshSession:
     def _open_unless_silent(self, limit: float) -> fabric.Connection:
         """Log in by the time `limit`, and return the new connection. Raises HostUnreachable.
 
-        A host that is remembered as silent fails at once. One that stays silent now is remembered.
+        A host that is known to be silent fails at once. A new silence is stored in a file, and a background thread
+        probes the host until it answers.
         """
         probe = partial(answers_login, self.login, CONNECT_TIMEOUT, self._gateway)
         if known := silence.recall(str(self.login), probe):

@@ -75,7 +75,7 @@ class DockerRestart:
             return None
         given = dict(self.next_options)
         if "--config-file" not in given:
-            given = dict(_convert_to_options(self.settings.content)) | given
+            given = dict(_guess_options(self.settings.content)) | given
         value = given.get(option)
         return None if value is None or UNKNOWN in value else value
 
@@ -162,7 +162,7 @@ class DockerRestart:
         obstacles = [f"lose {', '.join(lost)}"] if lost else []
         if vital:
             obstacles.append(f"switch to {describe_options(vital)}")
-        twice = dict(self.next_options).keys() & dict(_convert_to_options(self.settings.content)).keys()
+        twice = dict(self.next_options).keys() & dict(_guess_options(self.settings.content)).keys()
         if names := sorted(name for name in twice if name != "--insecure-registry"):  # chapter 7 repairs that one
             obstacles.append(f"fail, because both its command and {SETTINGS} set {', '.join(names)}")
         return obstacles
@@ -224,7 +224,7 @@ class DockerRestart:
         """
         if (name, value) == ("--host", "fd://"):  # the default socket takes its place
             return True
-        upcoming = [*self.next_options, *_convert_to_options(self.settings.content)]
+        upcoming = [*self.next_options, *_guess_options(self.settings.content)]
         candidates: list[str | None] = [other for key, other in upcoming if key == name]
         return any(self.launch.keeps(value, other) for other in (*candidates, None))
 
@@ -299,8 +299,10 @@ def is_packaged(option: DaemonOption) -> bool:
     return option == ("--host", "fd://") or option[0] == "--containerd"
 
 
-def _convert_to_options(content: Mapping[str, Any]) -> Iterator[DaemonOption]:
-    """Yield the options that the settings of daemon.json stand for. Most lists have the plural as their key."""
+def _guess_options(content: Mapping[str, Any]) -> Iterator[DaemonOption]:
+    """Yield each setting as (option, value) twice: under its key, and under the key's singular, as `labels` is
+    `--label`. One of the two may be no real option.
+    """
     for key, value in content.items():
         items = value if isinstance(value, list) else [value]
         if isinstance(value, dict):

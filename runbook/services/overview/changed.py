@@ -183,7 +183,9 @@ def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
 
 
 def _build_applied_site(hosts: Hosts, area: Area) -> Site:
-    """Return the site as the area's chapter would apply it, so that reverted settings do not count as foreign."""
+    """Return the site with the former values of deleted settings, which an apply would restore. Reads the hosts, and
+    emits notes.
+    """
     if area not in _CHAPTERS:
         return hosts.site
     try:

@@ -539,7 +539,8 @@ class RunGarbageCollector(Step):
         return Change(f"remove {plural(len(blobs), 'blob')}", "".join(lines))
 
     def script(self, change: Change) -> str:
-        # While it removes blobs, the collector writes only to its log, which is standard error.
+        """Return the script that runs the collector, and fails if that prints nothing for `DEADLINE` seconds."""
+        # `2>&1`, because while it removes blobs the collector writes only to its log, which is standard error.
         return (
             f"{BEATING}{_find_config(self.container)}"
             f'{MAIN}collect() {{ exec {self._command} "$config" 2>&1; }}\n'
