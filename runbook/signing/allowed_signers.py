@@ -110,7 +110,7 @@ def _parse_signer(number: int, fields: Sequence[str]) -> AllowedSigner:
     """Return the signer of a line. Raises SigningError and ValueError for a line that ssh-keygen does not accept."""
     position = next((index for index in range(3) if _is_key(*fields[index : index + 2])), None)
     if position is None:
-        raise ValueError("not a line of an allowed signers file: the key is missing, damaged, or not of its type")
+        raise ValueError("no valid public key: it is missing, damaged, or does not match the key type before it")
     if position == 0:
         raise ValueError("no principals before the key")
     principals = fields[0].strip('"')

@@ -82,7 +82,7 @@ def value_of_json(item: Mapping[str, Any]) -> Value:
         case "SET":
             return frozenset(map(str, item["set"].get("item", ())))
         case kind:
-            raise ValueError(f"{item['name']}: unknown type {kind}")
+            raise ValueError(f"{item['name']} has the unknown type {kind}; expected SCALAR, RANGES or SET")
 
 
 def parse_attributes(text: str | None) -> dict[str, Value | str]:

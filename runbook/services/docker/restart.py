@@ -135,7 +135,7 @@ class DockerRestart:
         """Raise StepFailed if a daemon of the cluster runs in a container, which a restart of Docker may end."""
         if daemons := list(running_daemons(self.host)):
             raise StepFailed(
-                f"Docker is neither restarted nor stopped: {'; '.join(map(str, daemons))}",
+                f"a restart or stop of Docker may end a daemon of the cluster: {'; '.join(map(str, daemons))}",
                 "restart or stop Docker by hand on one host at a time, only while `runbook status` shows all "
                 "daemons healthy",
             )

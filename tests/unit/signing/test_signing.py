@@ -189,7 +189,7 @@ def test_patterns_are_those_of_ssh_config() -> None:
         ("ann namespaces=git,runbook {key}", "unknown options"),
         ('ann namespaces="runbook", {key}', "unknown options"),
         ('ann valid-after="20200102",valid-before="20200101" {key}', "not later than valid-after"),
-        ("ann ssh-rsa {encoded}", "not of its type"),
+        ("ann ssh-rsa {encoded}", "does not match the key type"),
         ("ann {key}AAAA", "damaged"),
     ],
 )

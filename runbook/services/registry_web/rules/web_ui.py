@@ -53,8 +53,8 @@ OF_JAVA = (
     KnownCause(
         "web-ui.certificate-untrusted",
         "its Java does not trust the registry's certificate",
-        hint="use an image of the web UI from version 0.1.0 on, with `registry_web.variables: url`, then apply "
-        "chapter 8",
+        hint="in the parameters, choose an image of the web UI of version 0.1.0 or later, and set "
+        "registry_web.variables to the word `url`; then apply chapter 8",
         on_host=_LOG,
         source=_JAVA,
         pattern=re.compile(r"PKIX path (?:building|validation) failed"),

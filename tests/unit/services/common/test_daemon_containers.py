@@ -206,7 +206,7 @@ def test_the_step_of_zookeeper_starts_no_second_member() -> None:
 )
 def test_docker_is_not_restarted_below_a_daemon(role: Role, step: Any) -> None:
     host = running(role).install("docker-engine", "1.11.1-1.el7.centos", int(STARTED + 50))
-    with pytest.raises(StepFailed, match=r"Docker is neither restarted nor stopped: .* in the container box"):
+    with pytest.raises(StepFailed, match=r"may end a daemon of the cluster: .* in the container box"):
         host.plan(step)
 
 
