@@ -20,7 +20,7 @@ from runbook.remote.executions import recording
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
 from runbook.remote.ssh.shell import Piece, Transcript, quote
 from runbook.remote.ssh.state_directory import Upload, state_path
-from runbook.remote.ssh.uploads import reporting
+from runbook.remote.ssh.uploads import artifact_size, reporting, take_turn
 from runbook.secrets import mask
 
 
@@ -79,7 +79,8 @@ class ScriptRunner:
 
     def send_file(self, upload: Upload) -> str:
         """Upload a file, and return its path on the host. Raises StepFailed, and the errors of a connection."""
-        return self.session.upload(upload, self._deadline, reporting(self.session.name, upload))
+        with take_turn(artifact_size(upload)):
+            return self.session.upload(upload, self._deadline, reporting(self.session.name, upload))
 
     def count_retry_or_raise(self, broken: ConnectionLost | DeadlinePassed) -> None:
         """Count a broken execution, and return if the caller may try again.

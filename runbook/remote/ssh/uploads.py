@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import paramiko
 
@@ -18,6 +20,22 @@ Progress = Callable[[int, int], None]
 
 CACHE = ".cache/runbook"
 """Where files arrive, named by their hash: a directory in the home of the login's user."""
+
+_LARGE = 32 * 1024 * 1024
+_LONGEST_WAIT = 20.0
+"""Seconds for which a large upload waits for its turn. The limit keeps slow or stalled hosts from delaying others."""
+_turns = threading.Semaphore(3)
+
+
+@contextmanager
+def take_turn(size: int) -> Iterator[None]:
+    """Let three large uploads run at a time, so that the first hosts unpack their file while the next receive it."""
+    has_turn = size >= _LARGE and _turns.acquire(timeout=_LONGEST_WAIT)
+    try:
+        yield
+    finally:
+        if has_turn:
+            _turns.release()
 
 
 def reporting(host: str, upload: Upload) -> Progress:

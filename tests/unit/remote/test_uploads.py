@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import hashlib
+import threading
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from runbook.errors import StepFailed
+from runbook.remote.ssh import uploads
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, SshSession
 from runbook.remote.ssh.shell import Frame
 from runbook.remote.ssh.state_directory import Upload
@@ -143,3 +146,20 @@ def test_no_upload_begins_after_its_deadline(server: SshServer, session: SshSess
     with within(5), pytest.raises(DeadlinePassed):
         session.upload(artifact, soon(-1))
     assert not (server.home / ".cache").exists()
+
+
+def test_a_fourth_large_upload_waits_for_its_turn_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits = []
+
+    class Turns(threading.Semaphore):
+        def acquire(self, timeout):
+            if not (has_turn := super().acquire(blocking=False)):
+                waits.append(timeout)
+            return has_turn
+
+    monkeypatch.setattr(uploads, "_turns", Turns(3))
+    for _ in range(2):  # all turns, and no more, are given back
+        with ExitStack() as running:
+            for size in (1, *[200_000_000] * 4, 1):
+                running.enter_context(uploads.take_turn(size))
+    assert waits == [20.0, 20.0]
