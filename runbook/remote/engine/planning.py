@@ -150,7 +150,7 @@ def _find_altering_step(step: Step, touched: Touched) -> Step | None:
     """Return the earlier step whose change may alter the current state of `step`, if there is one."""
     if ANYTHING in touched:
         return touched[ANYTHING]
-    return next((touched[path] for path in step.reads if path in touched), None)
+    return next((touched[path] for path in sorted(step.reads) if path in touched), None)
 
 
 def _plan_later_gates(later: Sequence[StepRun], paths: frozenset[str]) -> list[tuple[Step, Change]]:
