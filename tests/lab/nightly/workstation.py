@@ -121,8 +121,10 @@ def started(lab: Lab) -> Iterator[Workstation]:
         client.containers.get(name).remove(force=True, v=True)
     node = client.containers.get(lab.nodes[0].container).attrs
     like_a_node = ("CapAdd", "SecurityOpt", "Tmpfs", "CgroupnsMode", "MaskedPaths", "ReadonlyPaths", "NetworkMode")
-    binds = [f"{source}:{target}:ro" for target, source in _mounts().items()]
-    config = {key: node["HostConfig"][key] for key in like_a_node} | {"Binds": binds, "AutoRemove": True}
+    # The checkout can hold the engine's own mounts. Recursive binds multiply them until the kernel allows no more.
+    bind = {"Type": "bind", "ReadOnly": True, "BindOptions": {"NonRecursive": True}}
+    mounts = [bind | {"Source": str(source), "Target": target} for target, source in _mounts().items()]
+    config = {key: node["HostConfig"][key] for key in like_a_node} | {"Mounts": mounts, "AutoRemove": True}
     created = client.api.create_container(node["Image"], name=name, hostname="workstation", host_config=config)
     container = client.containers.get(created["Id"])
     try:
