@@ -71,9 +71,8 @@ def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[En
     oldest = f"{datetime.fromisoformat(last['time']) - RECENT:%Y%m%dT%H%M%SZ}"
     recent = (path for path in record.all_of(directory.parent) if path.name >= oldest and path != directory)
     for other in _find_unapplied_plans(filter(None, map(read, recent))):
-        if _is_empty(directory.parent / other["record"]):
-            continue
-        if not site_named and other["site"] != last["site"]:
+        is_for_other_site = not site_named and other["site"] != last["site"]
+        if is_for_other_site and not _is_empty(directory.parent / other["record"]):
             message = (
                 f"the last plan is for {_format_sites(last)}, "
                 f"but your plan for {_format_sites(other)} was not applied either"

@@ -151,6 +151,7 @@ def test_a_plan_is_bound_to_the_routes(tmp_path: Path, line: str, same_operator:
         (["one plan here", "one apply here", "two plan here"], False, ""),
         (["one plan here ann@elsewhere", "two plan here"], False, ""),
         (["one plan here", "one plan other"], True, "was made elsewhere"),
+        (["one empty here", "two plan other"], False, "was made elsewhere"),
         (["one empty here", "two plan here"], False, ""),
         (["one plan -"], True, "without a terminal"),
         (["one plan here", "one backup -", "two plan here"], False, "is for two, but your plan for one"),
