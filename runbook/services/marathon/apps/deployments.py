@@ -294,8 +294,9 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         change = guard(current)
         if self.force:
             return change
-        if change.gate == CHANGE and current["deployments"]:  # the gates for data keep naming every task
-            change = guard(without_deployed_tasks(current))
+        has_data_gate = change.gate not in (None, CHANGE)  # such a gate keeps naming every task
+        if current["deployments"] and self.gated and not has_data_gate:
+            change = guard(without_deployed_tasks(current)).with_gate(CHANGE)
         return with_replacement(change, current)
 
     def apply(self, client: Marathon, change: Change) -> AppChange:

@@ -649,7 +649,7 @@ def test_the_gates_do_not_depend_on_the_tasks_that_a_stuck_deployment_has_just_n
         cluster.open("plan", {"web": app(instances=2)}).deploy_own_apps()
         asked.append({gate["name"]: gate["plan"] for gate in cluster.recorded("gate_expected")})
     assert asked[0] == asked[1]
-    assert list(asked[0]) == ["change-app"] * serving + ["replace-deployment"]
+    assert list(asked[0]) == ["change-app", "replace-deployment"]
 
 
 def test_a_deployment_is_replaced_only_behind_its_own_gate(cluster: Cluster):
@@ -657,6 +657,8 @@ def test_a_deployment_is_replaced_only_behind_its_own_gate(cluster: Cluster):
     lock(cluster, "d0")
     with pytest.raises(GateRefused, match="replace-deployment"):
         cluster.open("apply", {"web": app()}, more="approvals: [change-app]\n").deploy_own_apps()
+    with pytest.raises(GateRefused, match="change-app"):
+        cluster.open("apply", {"web": app()}, more="approvals: [replace-deployment]\n").deploy_own_apps()
     assert cluster.changes == []
     cluster.open("apply", {"web": app()}, yes=True).deploy_own_apps()
     assert cluster.changes == ["PUT /v2/apps/web?force=true"]
