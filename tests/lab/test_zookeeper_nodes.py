@@ -12,7 +12,7 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.security import make_acl, make_digest_acl
 
 from rehearsal import Lab, Node
-from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, DriftFound, StepFailed
+from runbook.errors import ChapterFailed, CheckFailed, DriftFound, StepFailed
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
@@ -198,10 +198,9 @@ def test_all_faults_of_a_stopped_member_are_found_at_once(
 
 
 @pytest.mark.long(part="chapters")
-@pytest.mark.failing_start
-def test_a_failed_start_is_explained(open_chapter: Open, stopped: Node, ask: Ask) -> None:
+def test_a_start_without_myid_names_the_section_that_writes_it(open_chapter: Open, stopped: Node, ask: Ask) -> None:
     ask(stopped, f"rm {DATA}/myid")
-    with pytest.raises((ApplyFailed, CheckFailed), match="node3: myid is missing"):
+    with pytest.raises(CheckFailed, match=r"(?s)myid is missing, expected 3.*first apply section 2\.2\.1"):
         open_chapter(ZooKeeper, "apply").start()
 
 
