@@ -78,7 +78,7 @@ if TYPE_CHECKING:
     from runbook.steps.containers import Container as Container
     from runbook.views.tables import Table as Table
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 if sys.platform == "win32":  # every command would end with a traceback, for lack of fcntl or pwd
     sys.exit("runbook does not run on Windows: install it on Linux, for instance in WSL 2")
