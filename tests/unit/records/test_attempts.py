@@ -242,7 +242,7 @@ def test_apply_that_ends_before_the_record_is_reopened_is_noticed(tmp_path: Path
     directory = failed(tmp_path)
     assert closing.overtaken(directory, closing.resumable(directory)) == ()
     closing.close(later := small(tmp_path))
-    with pytest.raises(RecordError, match=f"{later.name} has changed the site in the meantime"):
+    with pytest.raises(RecordError, match=f"{later.name}, has changed the site in the meantime"):
         closing.reopen(directory, {**INPUTS, "overtaken": []})
     assert [verify(path).verdict for path in (directory, later)] == ["intact"] * 2
 

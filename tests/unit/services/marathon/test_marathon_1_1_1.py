@@ -334,7 +334,7 @@ def test_the_journal_shows_a_stalled_standby(tmp_path: Path, log: str, stalled: 
 @pytest.mark.parametrize(
     ("message", "hint"),
     [
-        ("Abnormal executor termination", "only in the slave's log"),
+        ("Abnormal executor termination", "read the slave's log"),
         ("Failed to launch container: discarded; Abnormal executor termination", "in advance"),
     ],
 )
