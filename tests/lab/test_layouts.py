@@ -371,7 +371,7 @@ def test_the_daily_check_names_the_container_that_would_stay_down(workstation: W
     ask(lab.node("node3"), "docker update --restart no marathon")
     output = workstation.operate("reboot", "operate", "cluster_check", "shop.yml", "--verbose")
     ask(lab.node("node3"), "docker update --restart always marathon")
-    assert set(re.findall(r"⚠ (.*): a reboot would leave the daemon down", output)) == {"node3"}
+    assert set(re.findall(r"⚠ (.*): a reboot would leave the daemon down", output)) == {"new: node3"}
     assert "marathon runs in the container marathon, with the restart policy no" in output
 
 
