@@ -517,6 +517,10 @@ def _of_rollback(site: Site) -> Mapping[str, str]:
     }
 
 
+RESTORED_FILE = backup_configuration._RestoredFile("/etc/a b", "x")
+"""The step that only a restore has."""
+
+
 def _streamed_data(site: Site) -> Mapping[str, str]:
     """Return the scripts that save and restore the database, configuration and data directories."""
     server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
@@ -536,6 +540,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "repair of a blob": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).write_script(f"sha256:{'a' * 64}")),
         "restart of the registry": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).restart_script()),
         "archive of the configuration": backup_configuration.archive_script(site, listed=True),
+        "restore of a configuration file": RESTORED_FILE.script(WRITES[0]),
         "archive of a data directory": BEATING + directory.archive_script(listed=True),
         "unpacking of a data directory": with_input(directory.unpack_script()),
         "unpacking in a mount point": with_input(mounted.unpack_script()),

@@ -15,6 +15,7 @@ from tests.support.hosts.local import SHELLS
 from tests.support.lint.centos7 import RULES, TABLE, ScriptError, commands, plain_pipes, violations
 from tests.support.lint.scripts_sent import (
     HOSTS_RUN,
+    RESTORED_FILE,
     SECRETS,
     VARIANTS,
     calls,
@@ -51,7 +52,7 @@ def test_every_kind_of_step_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in SECRETS:
         monkeypatch.setenv(name, f"the:secret-of-{name}")
     steps = [step for changes in VARIANTS.values() for step in steps_of(site(*changes))]
-    assert kinds() == {type(step) for step in (*steps, *saved_steps())}
+    assert kinds() == {type(step) for step in (*steps, *saved_steps(), RESTORED_FILE)}
 
 
 def test_every_read_only_script_is_checked() -> None:
