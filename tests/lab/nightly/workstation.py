@@ -19,7 +19,6 @@ from docker.errors import NotFound
 from docker.models.containers import Container
 
 from rehearsal import Lab, engine
-from rehearsal.archive import Entry, pack
 from rehearsal.waiting import until
 from runbook.site import Site
 from tests.support import guide
@@ -60,8 +59,11 @@ class Workstation:
         return self.run("".join(guide.blocks(page, heading)).replace("runbook-mine-", f"runbook-{self.name}-"))
 
     def put(self, files: Mapping[str, str], mode: int = 0o600) -> None:
-        entries = {path.lstrip("/"): Entry(text.encode(), mode) for path, text in files.items()}
-        self.container.put_archive("/", pack(entries))
+        """Write files. Not with `put_archive`: it binds the mounts anew and recursively, which multiplies them."""
+        for path, text in files.items():
+            script = f'printf %s "$TEXT" | install -D -m {mode:o} /dev/stdin "$1"'
+            written = self.container.exec_run(["sh", "-c", script, "sh", path], environment={"TEXT": text})
+            assert written.exit_code == 0, written.output
 
     def take_over(self, site_file: Path) -> None:
         """Create the working directory with these parameters as `mine.yml`, and add backups as in the guide."""
