@@ -59,7 +59,8 @@ class Workstation:
         return self.run("".join(guide.blocks(page, heading)).replace("runbook-mine-", f"runbook-{self.name}-"))
 
     def put(self, files: Mapping[str, str], mode: int = 0o600) -> None:
-        """Write files. Not with `put_archive`: it binds the mounts anew and recursively, which multiplies them."""
+        """Write files in the container, and create their directories."""
+        # `put_archive` ignores `NonRecursive` (see `started`), so repeated calls reach the kernel's limit on mounts.
         for path, text in files.items():
             script = f'printf %s "$TEXT" | install -D -m {mode:o} /dev/stdin "$1"'
             written = self.container.exec_run(["sh", "-c", script, "sh", path], environment={"TEXT": text})
