@@ -266,7 +266,6 @@ backups:
 # accepted_warnings:
 #   - {id: …, subject: …, reason: …, until: …}
 
-revert_removed_settings: false # true: a line that leaves `flags` or `settings` brings back what the host had before it
 
 # Gates that are approved in advance, for runs without a person: names, for instance restart-docker, or mappings
 # {gate: restart-docker, reason: …, until: 2026-12-31, hosts: [node1], plan: …}, of which all but `gate` are optional.

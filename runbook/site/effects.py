@@ -14,6 +14,7 @@ from runbook.site.app_fields import unknown_fields
 from runbook.site.app_files import Declaration
 from runbook.site.as_found import displaced, kept_flags, with_other_ports
 from runbook.site.overrides import OVERRIDABLE, OverridableSite, uses
+from runbook.site.retired import list_retired
 from runbook.site.roles import Role
 from runbook.site.schema import SiteParameters
 from runbook.site.source import Location, ParameterFile
@@ -37,6 +38,7 @@ def without_effect(site: OverridableSite, file: ParameterFile) -> Iterator[Probl
     for field, cause, remedy in _find_unused_fields(site):
         if file.gives(field):
             yield file.problem(field, f"no effect, because {cause}", f"{remedy}, or remove it")
+    yield from list_retired(file)
     for place, entry in displaced(site):
         if place in file.lines:
             yield file.problem(place, f"no effect, because as_found has {entry}", "edit or remove that entry")

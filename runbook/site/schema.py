@@ -690,8 +690,6 @@ class SiteParameters(Parameters):
     # a later edit as drift. Remove an entry to let the parameters decide, and read the plan.
     as_found: dict[str, dict[Slug, SettingText]] = {}
     backups: BackupParameters = BackupParameters()
-    # whether a line that leaves `flags` or `settings` brings back what the host had before it
-    revert_removed_settings: Switch = False
     # gates that are approved in advance, for runs without a person
     approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_require_unique)] = ()
     require_reason: Switch = False  # whether an approval needs a reason

@@ -30,6 +30,7 @@ from runbook.site.effects import unknown_in_apps, without_effect
 from runbook.site.errors import did_you_mean, record_errors
 from runbook.site.guessed_secrets import guessed_secrets
 from runbook.site.limits import MOST_HOSTS
+from runbook.site.retired import drop_retired
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
     AppDefinition,
@@ -81,6 +82,7 @@ class Site(overrides.OverridableSite):
         ParameterError like `load`.
         """
         file = parse(text, path)
+        drop_retired(file)
         hosts = file.data.get("hosts")
         if isinstance(hosts, list) and len(hosts) > MOST_HOSTS:
             message = f"{len(hosts):,} hosts, and the limit is {MOST_HOSTS:,}"

@@ -88,8 +88,6 @@ def draw_setup(random: Random) -> Setup:
 
 def draw_moves(random: Random, history: History) -> Iterator[Move]:
     """Yield the moves of a history. Each must be played before the next is drawn."""
-    if random.random() < 0.5:
-        yield Edit("reverts", True)
     applies = 0
     while len(history.runs) < RUNS or applies < APPLIES:
         for _ in range(random.choice([0, 1, 1, 2] if history.record else [0, 0, 1])):
@@ -146,8 +144,6 @@ def _draw_edit(random: Random, history: History) -> Edit:
         value = str(getattr(parameters, setting.field))
         if (EXITS in value or HANGS in value) and random.random() < 0.7:
             return _edit(setting, 0 if setting.is_line and random.random() < 0.5 else random.choice(_HARMLESS))
-    if random.random() < 0.05:
-        return Edit("reverts", not parameters.reverts)
     if history.daemon == SLAVE and random.random() < 0.08:
         return Edit("cpus", 5 - parameters.cpus)
     if getattr(parameters, line.field) and random.random() < 0.4:

@@ -227,13 +227,13 @@ class HistoryJudge:
     ) -> None:
         """`theirs`: a setting that the parameters do not name, and that another person has set, keeps its value.
 
-        If a line has replaced a value that was in force, and is deleted with `revert_removed_settings`, it returns.
+        If a line has replaced a value that was in force, and is deleted, it returns.
         Exception: a person sets the very value that an apply has written, and no apply has succeeded with another.
         """
         author, old, new = self._authors[name, setting], setting.read(before.files), setting.read(after.files)
         is_named = bool(setting.field and getattr(parameters, setting.field))
         if author.theirs is not None and not is_named:
-            is_due = old == author.theirs or (is_complete and parameters.reverts and author.must_return)
+            is_due = old == author.theirs or (is_complete and author.must_return)
             text = f"{setting.name} on {name} is {new}; another person has set {author.theirs}"
             require(new == author.theirs or not is_due, "theirs", text)
         if old == author.theirs and new != old and old is not None:

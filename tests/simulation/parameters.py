@@ -58,7 +58,6 @@ class Parameters:
     connections: int = 0
     offer_timeout: int = 0
     gc_delay: int = 0
-    reverts: bool = False
 
     __repr__ = sparse_repr
 
@@ -101,7 +100,6 @@ class Parameters:
         master_flags = f"flags: {{offer_timeout: {self.offer_timeout}mins}}, " if self.offer_timeout else ""
         slave_flags = f"flags: {{gc_delay: {self.gc_delay}mins}}, " if self.gc_delay else ""
         lines += [
-            f"revert_removed_settings: {json.dumps(self.reverts)}",
             f"zookeeper: {{{settings}sync_limit: {self.sync_limit}, conf_dir: {DECOY}/conf, data_dir: {DECOY}/data, "
             f"log_dir: {DECOY}/zookeeper-logs, pid_dir: {DECOY}/pid}}",
             "open_ports: 1-65535",

@@ -47,7 +47,6 @@ def test_history_that_release_0_6_0_fails_keeps_the_invariants(number: int) -> N
 def test_a_deleted_flag_returns_to_what_each_slave_had() -> None:
     history = _play(
         "3",
-        Edit("reverts", True),
         HandEdit("node2", "gc_delay", 9),
         Incident("restart", "node2", SLAVE),
         Edit("gc_delay", 7),

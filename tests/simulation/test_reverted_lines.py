@@ -40,14 +40,12 @@ def _set_by_hand(simulation: Simulation, name: str, value: int) -> None:
     cluster.wait(15.0)
 
 
-def _begin(*, reverts: bool) -> Simulation:
-    simulation = Simulation(Setup("1", Parameters()), Counter())
-    simulation.play(Edit("reverts", reverts))
-    return simulation
+def _begin() -> Simulation:
+    return Simulation(Setup("1", Parameters()), Counter())
 
 
 def test_each_member_gets_back_its_own_value() -> None:
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     _set_by_hand(simulation, "node2", 70)
     before = _in_force(simulation)
     assert _apply(simulation, 200)
@@ -63,7 +61,7 @@ def test_each_member_gets_back_its_own_value() -> None:
 
 
 def test_a_later_edit_stays() -> None:
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     first, _, last = _in_force(simulation)
     assert _apply(simulation, 200)
     _set_by_hand(simulation, "node2", 70)
@@ -71,38 +69,21 @@ def test_a_later_edit_stays() -> None:
     assert _in_force(simulation) == [first, "70", last]
 
 
-def test_without_the_key_the_value_stays_and_the_plan_says_so() -> None:
-    simulation = _begin(reverts=False)
-    assert _apply(simulation, 200)
-    assert _apply(simulation, 0, mode="plan")
-    assert "maxClientCnxns stays" in str(simulation.runs[-1].record.entries)
-    assert _apply(simulation, 0)
-    assert _in_force(simulation) == ["200"] * 3
-
-
+@pytest.mark.parametrize("changes", [1, 2])
 @pytest.mark.parametrize("in_force", [0, 200])
-def test_a_value_that_no_member_has_loaded_is_withdrawn_without_the_key_too(in_force: int) -> None:
-    simulation = _begin(reverts=False)
-    assert _apply(simulation, in_force)
+def test_the_value_of_a_killed_apply_is_reverted(in_force: int, changes: int) -> None:
+    simulation = _begin()
     before = _in_force(simulation)
-    assert not _apply(simulation, 300, crash_after=1)
+    assert _apply(simulation, in_force)
+    assert not _apply(simulation, 300, crash_after=changes)
     simulation.cluster.wait(15.0)
     assert _apply(simulation, 0)
     assert _in_force(simulation) == before
     assert not any("Cnxns=300" in host.files.get(ZOO_CFG, "") for host in simulation.cluster.hosts.values())
 
 
-def test_a_value_that_a_member_runs_with_stays_and_is_named() -> None:
-    simulation = _begin(reverts=False)
-    assert not _apply(simulation, 200, crash_after=2)
-    simulation.cluster.wait(15.0)
-    assert _apply(simulation, 0)
-    assert _in_force(simulation) == ["200", "", ""]
-    assert "node1: maxClientCnxns stays" in str(simulation.runs[-1].record.entries)
-
-
 def test_a_value_that_was_rolled_back_is_not_ours_when_someone_sets_it() -> None:
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     simulation.play(Edit("sync_limit", int(EXITS)))
     assert not _apply(simulation, 200)
     simulation.play(Edit("sync_limit", Parameters().sync_limit))
@@ -114,7 +95,7 @@ def test_a_value_that_was_rolled_back_is_not_ours_when_someone_sets_it() -> None
 @pytest.mark.parametrize("values", [(300, "200"), ("70", 0, "200"), ("70", 0, 300)], ids=str)
 def test_the_entry_ends_when_the_host_has_another_value(values: tuple[int | str, ...]) -> None:
     """After 200, each number is declared, and each text is set by hand. The last text must come back."""
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     for value in (200, *values, 0):
         if isinstance(value, str):
             _set_by_hand(simulation, "node1", int(value))
@@ -125,7 +106,7 @@ def test_the_entry_ends_when_the_host_has_another_value(values: tuple[int | str,
 
 @pytest.mark.parametrize("changes", [1, 2, 3])
 def test_a_revert_that_was_killed_is_completed(changes: int) -> None:
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     before = _in_force(simulation)
     assert _apply(simulation, 200)
     assert not _apply(simulation, 0, crash_after=changes)
@@ -135,7 +116,7 @@ def test_a_revert_that_was_killed_is_completed(changes: int) -> None:
 
 
 def test_a_drift_that_was_repaired_does_not_return() -> None:
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     for name in simulation.parameters.hosts:
         _set_by_hand(simulation, name, 200)
     host = simulation.cluster.hosts["node2"]
@@ -146,7 +127,7 @@ def test_a_drift_that_was_repaired_does_not_return() -> None:
 
 
 def test_a_host_forgets_a_value_that_has_returned() -> None:
-    simulation = _begin(reverts=True)
+    simulation = _begin()
     assert _apply(simulation, 200)
     assert _apply(simulation, 0)
     _set_by_hand(simulation, "node2", 70)

@@ -78,7 +78,6 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     if adopted.images:
         draft.data["mysql"] = _select_mysql_parameters(adopted.mysql, draft.data.get("mysql", {}))
     draft.data.setdefault("improvements", {}).update(adopted.improvements)
-    draft.data["revert_removed_settings"] = True
     keep_scratch_directories(draft)
     _comment_secret_references(draft)
     return draft

@@ -430,7 +430,6 @@ CASES: dict[str, Case] = {
     "accepted_warnings.0.subject": Case("node2", accepting, ACCEPTED),
     "accepted_warnings.0.reason": Case("planned", accepting, ACCEPTED),
     "accepted_warnings.0.until": Case("2001-01-01", accepting, ACCEPTED),
-    "revert_removed_settings": Case(True, of_site(lambda site: site.revert_removed_settings)),  # test_reverting.py
     "require_reason": Case(True, loading, APPROVED),
     "approvers": Case(2, gate, {**APPROVED, "allowed_signers": "signers"}),
     "allowed_signers": Case("other_signers", record, SIGNERS),

@@ -95,14 +95,13 @@ def read(site: Site, running: list[dict[str, Any]] | None = None, **changes: Edi
 @pytest.mark.parametrize("text", [DEFAULTS, OTHERS], ids=["defaults", "everything else"])
 def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
     more = "" if "mysql:" in text else "mysql: {host: node1}\n"
-    more += "revert_removed_settings: true\n"
     site = Site.parse(text + IMAGES + more + "improvements: {libprocess_ip: true, drills: false}", PATH)
     draft = read(site)
     written, adopted_site = accepted(draft, PATH)
     assert adopted_site.to_json() == site.to_json()
     assert draft.findings == []
     if text is DEFAULTS:
-        keys = ["apps", "docker", "hosts", "images", "improvements", "mysql", "name", "revert_removed_settings"]
+        keys = ["apps", "docker", "hosts", "images", "improvements", "mysql", "name"]
         assert sorted(draft.data) == keys
         assert "work_dir" not in written
         assert f"#     file: packages/marathon.rpm\n#     sha256: '{'a' * 64}'\n" in written

@@ -32,7 +32,7 @@ FORMAT_1 = Path(__file__).parents[3] / "payloads" / "host-notes" / "format-1.jso
 def comparison(known, declared, current):
     result = RevertDecision()
     result.add_declared(known, declared, current, ["unloaded"], "now")
-    result.add_removed({name: known[name] for name in known.keys() - declared}, current, (), reverts=True)
+    result.add_removed({name: known[name] for name in known.keys() - declared}, current, ())
     return result
 
 
@@ -66,9 +66,9 @@ def test_a_former_value_that_was_not_in_force_does_not_return():
 
 
 def test_a_withdrawn_value_gives_way_to_the_one_in_force():
-    in_force, pending = FormerSetting("old", ("a",), "first"), FormerSetting("old", ("b",), "killed")
+    in_force, pending = (FormerSetting("old", (value,), record, was_in_force=False) for value, record in ("a1", "b2"))
     result = RevertDecision()
-    result.add_removed({"x": pending}, {"x": "b"}, {"killed"}, reverts=False, in_force={"x": in_force})
+    result.add_removed({"x": pending}, {"x": "b"}, {"2"}, in_force={"x": in_force})
     assert (result.returning, result.remembered) == ({"x": "a"}, {"x": in_force})
 
 

@@ -15,7 +15,7 @@ from tests.support.models.host import ModelHost, on_models
 
 
 def test_deleted_lines_of_docker_and_of_the_slave_are_both_reverted(monkeypatch):
-    site = Site.parse(parameters(5) + "revert_removed_settings: true\n", Path("x.yml"))
+    site = Site.parse(parameters(5), Path("x.yml"))
     replaced = {
         "service docker": {"debug": FormerSetting(None, (True,), "earlier")},
         "service mesos-slave": {"gc_delay": FormerSetting(None, ("2days",), "earlier")},

@@ -56,7 +56,7 @@ def test_without_a_cause_all_members_are_compared_and_the_ill_one_comes_first():
 
 
 def test_a_setting_that_an_apply_would_revert_is_compared_with_its_former_value(monkeypatch):
-    site = Site.parse(f"name: x\nrevert_removed_settings: true\nhosts:\n{HOSTS}", Path("x.yml"))
+    site = Site.parse(f"name: x\nhosts:\n{HOSTS}", Path("x.yml"))
     note = HostUndo(replaced={"service zookeeper": {"maxClientCnxns": FormerSetting("60", ("200",), "earlier")}})
     host = member(2).write(f"{site.zookeeper.conf_dir}/zoo.cfg", "maxClientCnxns=200\n")
     host.write(host_note.fact().path, json.dumps({"format": 1, **asdict(note)}))

@@ -1,0 +1,29 @@
+"""Parameters that stored files may contain, and that mean nothing any more. Such a file loads as if it lacked them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from runbook.errors import Problem
+from runbook.site.source import ParameterFile, as_location
+
+RETIRED: Mapping[str, str] = {
+    "revert_removed_settings": "a line that leaves `flags` or `settings` is always reverted",
+}
+"""Why each parameter has no effect, by its dotted name."""
+
+
+def drop_retired(file: ParameterFile) -> None:
+    """Remove the retired parameters from the data of a file. Their lines stay known."""
+    for name in filter(file.gives, RETIRED):
+        *sections, key = as_location(name)
+        data = file.data
+        for section in sections:
+            data = data[section]
+        data.pop(key, None)
+
+
+def list_retired(file: ParameterFile) -> Iterator[Problem]:
+    """Yield a warning for each retired parameter that the file has."""
+    for name in filter(file.gives, RETIRED):
+        yield file.problem(name, f"no effect, because {RETIRED[name]}", "remove the line")
