@@ -1,6 +1,6 @@
 """Save the parameter files that a release's `adopt` writes in that release's unit tests.
 
-tests/releases.py runs this in a checkout of the release: `python PATH/TO/tests/adopted_files.py TARGET`. A file is left
+Run this in a checkout of the release: `python PATH/TO/tests/adopted_files.py TARGET`. A file is left
 out if that release does not load it, or if it differs only in comments from one that any release has saved.
 """
 

@@ -40,7 +40,6 @@ ORDER = (
     *("test_rollout_nodes", "test_bastion", "test_zookeeper_nodes", "test_mesos", "test_marathon", "test_docker_nodes"),
     *("test_mysql", "test_registry", "test_registry_web_nodes", "test_adopt_nodes", "test_drift"),
     *("test_set_a_flag", "test_rollback_nodes", "test_facts_nodes"),
-    "test_released_notebooks",
     "test_upgrade",
     *("test_own_apps_nodes", "test_own_cluster", "test_reviewed_plan", "test_planned_writes"),
     *("test_tutorial", "test_benchmarks_nodes"),

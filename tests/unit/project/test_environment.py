@@ -19,6 +19,8 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
+import runbook
+
 ROOT = Path(__file__).parents[3]
 PYTHONS = ["3.11.0", "3.12.0", "3.13.0", "3.14.0"]
 """The oldest of each minor version: what installs there installs on Debian 12 (3.11.2) and 13 (3.13.5), too."""
@@ -96,3 +98,7 @@ def test_windows_is_refused_in_one_line() -> None:
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert done.stderr == "runbook does not run on Windows: install it on Linux, for instance in WSL 2\n"
+
+
+def test_the_version_is_that_of_the_distribution() -> None:
+    assert runbook.__version__ == project("pyproject.toml")["version"]
