@@ -1,5 +1,5 @@
 """Small helpers that know nothing of a cluster. They import only each other and `errors`.
 
 Look here before you write a helper: `concurrency` runs functions side by side, `paths` reads and writes local files,
-`decoding` turns JSON into typed objects, and `wording` formats numbers and lists for messages.
+`ownership` keeps them private, `decoding` turns JSON into typed objects, and `wording` formats numbers and lists.
 """

@@ -35,9 +35,9 @@ def record(ctx: click.Context) -> None:
 
 @record.command("verify")
 @click.argument("path", type=DIRECTORY, required=False)
-@click.option("--signers", type=FILE, help="The trusted keys: an allowed signers file of ssh-keygen.")
+@click.option("--signers", type=FILE, help="Require a signature by a key in this allowed signers file.")
 @click.option("--authorities", type=FILE, help="Root certificates (PEM) with which timestamps are verified.")
-@click.option("--require-signature", is_flag=True, help="Fail if a closed record has no trusted signature.")
+@click.option("--require-signature", is_flag=True, hidden=True)
 @click.option("--anchors", type=FILE, metavar="SITE", help="Compare with the anchors of SITE (ZooKeeper, system logs).")
 @json_option
 @click.pass_context
@@ -81,7 +81,9 @@ def record_verify(
     rows = []
     for result in results:
         is_signed, lines = signatures.describe(result, allowed, authorities)
-        good = good and (is_signed or not result.closed or not require_signature)
+        if signers is not None and not (is_signed and result.closed):
+            good = False
+            lines = [*lines, f"not accepted: it has no signature by a key in {signers}"]
         if as_json:
             rows.append(_build_verification_data(result, is_signed, lines))
         else:

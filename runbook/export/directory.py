@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from runbook._util.decoding import from_json
+from runbook._util.ownership import choose_file_mode, give_to_owner, make_private_directory
 from runbook._util.paths import read_regular
 from runbook._util.wording import first
 from runbook.errors import ParameterError, RunbookError
@@ -102,7 +103,7 @@ def _replace_files(directory: Path, earlier: Collection[str], contents: Mapping[
         def make_directory(path: Path) -> None:
             if not path.is_dir():
                 make_directory(path.parent)
-                path.mkdir()
+                make_private_directory(path)
                 undo.callback(path.rmdir)
 
         def move(source: Path, destination: Path) -> None:
@@ -115,6 +116,8 @@ def _replace_files(directory: Path, earlier: Collection[str], contents: Mapping[
         undo.callback(shutil.rmtree, staging)
         for number, content in enumerate(contents.values()):
             (staging / f"new-{number}").write_bytes(content)
+            (staging / f"new-{number}").chmod(choose_file_mode(directory))
+        give_to_owner(staging)
         for number, name in enumerate(earlier):
             move(directory / name, staging / f"old-{number}")
         for number, name in enumerate(contents):

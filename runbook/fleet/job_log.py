@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 
 from runbook._util.decoding import from_json
+from runbook._util.ownership import make_private_directory
 from runbook.errors import RecordError
 from runbook.fleet.job import SiteJob
 from runbook.records import files
@@ -42,7 +43,7 @@ class JobLog(msgspec.Struct):
     def write(self, path: Path) -> None:
         """Replace the file, and sync it. Raises RecordError."""
         with files.writing(path):
-            path.parent.mkdir(parents=True, exist_ok=True)
+            make_private_directory(path.parent, exist_ok=True)
             files.replace(path, msgspec.json.encode(self))
             for directory in path.parents[1:3]:
                 files.sync_directory(directory)

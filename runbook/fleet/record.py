@@ -15,6 +15,7 @@ from typing import Any, Self
 import msgspec
 
 from runbook._util.hashing import sha256
+from runbook._util.ownership import make_private_directory
 from runbook.errors import RecordError
 from runbook.fleet import page
 from runbook.fleet.history import FleetHistory, SiteState
@@ -55,7 +56,7 @@ class FleetRecord:
         """Create and lock the directory of a new run, write `run_opened` to its journal, and return the record."""
         directory = runs_in(outputs) / name
         with files.writing(directory):
-            directory.mkdir(parents=True)
+            make_private_directory(directory)
         begun = cls(directory)
         begun._journal = record.journal_of(directory)
         fields = {"format": FORMAT, "run": name, **record.origin(), "directory": os.getcwd()}

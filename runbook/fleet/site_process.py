@@ -25,6 +25,7 @@ from runbook import chapters
 from runbook._util.concurrency import poll
 from runbook._util.decoding import from_json
 from runbook._util.exit_handlers import skip_final_collection
+from runbook._util.ownership import give_to_owner, make_private_directory
 from runbook._util.paths import upwards
 from runbook.errors import RecordError, RunbookError
 from runbook.fleet import health, sites
@@ -94,8 +95,9 @@ class SiteProcess:
 
         Then send the closed record to the store, if there is one, and return its name and digest.
         """
-        self._directory.mkdir(parents=True, exist_ok=True)
+        make_private_directory(self._directory, exist_ok=True)
         with FileLock(self._directory / ".lock"):  # an earlier job may still run
+            give_to_owner(self._directory / ".lock")
             is_latest = self._register_job()
             store = RecordStore(self._job.store) if self._job.store else None
             if store is not None:
@@ -218,6 +220,7 @@ class SiteProcess:
 
     def _redirect_stderr_to_log(self) -> None:
         with (self._directory / LOG).open("wb") as file:
+            give_to_owner(self._directory / LOG)
             os.dup2(file.fileno(), sys.stderr.fileno())
 
 

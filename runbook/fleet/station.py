@@ -22,6 +22,7 @@ from distributed.comm.addressing import unparse_host_port
 import runbook
 from runbook._util.decoding import from_json
 from runbook._util.hashing import sha256
+from runbook._util.ownership import make_private_directory
 from runbook._util.paths import upwards
 from runbook.errors import RunbookError
 from runbook.fleet.job import SiteJob
@@ -71,7 +72,7 @@ class Station:
         path = self.outputs / "sites" / ".station"
         if not os.path.exists(path):
             with suppress(FileExistsError), files.writing(path):
-                path.parent.mkdir(parents=True, exist_ok=True)
+                make_private_directory(path.parent, exist_ok=True)
                 files.create(path, secrets.token_hex(16).encode())
         # A copy of the directory has the same file, but does not get the records that are written later.
         return sha256(f"{socket.gethostname()} {self.outputs.resolve()} ".encode() + files.read(path))[:16]

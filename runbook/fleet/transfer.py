@@ -24,6 +24,7 @@ from typing import IO
 
 import fsspec
 
+from runbook._util.ownership import give_to_owner, make_private_directory
 from runbook.errors import RecordError, install_hint
 from runbook.fleet.order import refusal
 from runbook.records import attempts, files, journal, record, verification, viewing
@@ -107,7 +108,7 @@ class RecordStore:
 
         Raises RecordError if `target` exists and its journal is not the beginning of the downloaded one.
         """
-        target.parent.mkdir(parents=True, exist_ok=True)
+        make_private_directory(target.parent, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix=ARRIVING, dir=target.parent) as staging:
             arrived = Path(staging, target.name)
             with self._files.open(self._build_path(f"sites/{target.parent.name}/{target.name}.{attempt}.tar")) as file:
@@ -125,6 +126,7 @@ class RecordStore:
                     )
                 target.rename(Path(staging, "earlier"))  # the new attempt contains it
             arrived.rename(target)
+            give_to_owner(target)
             files.sync_directory(target.parent)
 
     def _list_stored_attempts(self, site: str) -> dict[str, int]:
@@ -144,7 +146,9 @@ class RecordStore:
         """Yield a file that gets its name only when it is complete."""
         path = self._build_path(name)
         unfinished = posixpath.join(posixpath.dirname(path), f"{files.TEMPORARY}{secrets.token_hex(8)}")
-        if not self._files.async_impl:  # an object store has no directories, and would get a new bucket
+        if "file" in self._files.protocol:
+            make_private_directory(Path(path).parent, exist_ok=True)
+        elif not self._files.async_impl:  # an object store has no directories, and would get a new bucket
             self._files.makedirs(posixpath.dirname(path), exist_ok=True)
         with self._files.open(unfinished, "wb") as file:
             yield file
@@ -200,7 +204,7 @@ def _pack_record(directory: Path, file: IO[bytes]) -> None:
 
 def _unpack_record(file: IO[bytes], directory: Path) -> None:
     """Write the regular files of an archive below `directory`, and sync them. Anything else is refused."""
-    directory.mkdir()
+    make_private_directory(directory)
     with tarfile.open(fileobj=file, mode="r|") as archive:
         for member in archive:
             name = PurePosixPath(member.name)

@@ -18,6 +18,7 @@ from typing import Any
 
 from runbook import settings
 from runbook._util.concurrency import poll
+from runbook._util.ownership import make_private_directory
 from runbook.errors import RecordError, SigningError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.records import files, journal
@@ -68,7 +69,7 @@ class SecondApproval:
                 "sign with a key that is listed in the site's `allowed_signers` file",
             )
         try:
-            path.parent.mkdir(exist_ok=True)
+            make_private_directory(path.parent, exist_ok=True)
         except OSError as error:
             raise RecordError(f"{path.parent}: cannot be created: {error.strerror}") from error
         files.replace(path, envelope.serialize())

@@ -12,6 +12,7 @@ from io import BufferedReader
 from pathlib import Path
 
 from runbook._util.hashing import stream_sha256
+from runbook._util.ownership import choose_file_mode, give_to_owner
 from runbook.errors import RecordError
 
 TEMPORARY = ".unfinished-"
@@ -151,8 +152,9 @@ def _write_temporary_file(path: Path, content: bytes) -> Iterator[str]:
         with open(handle, "wb") as file:
             file.write(content)
             file.flush()
-            os.fchmod(handle, 0o644)
+            os.fchmod(handle, choose_file_mode(path.parent))
             os.fsync(handle)
+        give_to_owner(Path(name))
         yield name
     finally:
         Path(name).unlink(missing_ok=True)

@@ -32,6 +32,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook._util.hashing import sha256
+from runbook._util.ownership import choose_file_mode, give_to_owner
 from runbook.errors import RecordError
 from runbook.records import fast_json, files
 
@@ -70,7 +71,11 @@ class Journal:
         self.path = path
         self._thread_lock = threading.Lock()
         try:
-            self._file = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            is_new = not os.path.lexists(path)
+            self._file = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            if is_new:  # at once: if this process is killed, the directory's owner or group closes the record
+                os.fchmod(self._file, choose_file_mode(path.parent))
+                give_to_owner(path)
         except OSError as error:
             raise self._build_write_error(error) from error
         # The position in the chain: how far this object has read or written the file.

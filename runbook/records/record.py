@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from runbook import __version__
 from runbook._util.interactive import operator
+from runbook._util.ownership import give_to_owner, make_private_directory
 from runbook._util.paths import RECORD_VARIABLE, open_regular
 from runbook.errors import NoSuchRecord, RecordError
 from runbook.records import files, journal
@@ -63,8 +64,7 @@ def begin(
 
     directory = outputs / (name or new_name(site.name))
     try:
-        outputs.mkdir(parents=True, exist_ok=True)
-        directory.mkdir()
+        make_private_directory(directory)
     except OSError as error:
         message = f"{directory}: cannot create the directory of the record: {error.strerror}"
         raise RecordError(message, "choose another place with --outputs") from error
@@ -110,10 +110,11 @@ def claim(directory: Path) -> bool:
 
 
 def release(directory: Path) -> None:
-    """Let other processes write the record. A second call does nothing."""
+    """Let other processes write the record, and give it to the owner of `outputs`. A second call does nothing."""
     handle = _claims.pop(directory.absolute(), None)
     if handle is not None:
         os.close(handle)
+        give_to_owner(directory)
 
 
 def journal_of(directory: Path) -> Journal:

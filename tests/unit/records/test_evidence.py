@@ -130,7 +130,7 @@ def test_signers_decide_whose_signature_counts(outputs: Path, originals: Path, t
     fingerprint = keys.load(str(home / "key")).public.fingerprint
     done = invoke("verify", directory)
     assert done.stdout.startswith(f"{directory}: intact, signed\n  signed with {fingerprint}, timestamp not verified;")
-    checked = ("verify", directory, "--authorities", home / "ca.pem", "--require-signature", "--signers")
+    checked = ("verify", directory, "--authorities", home / "ca.pem", "--signers")
     done = invoke(*checked, home / "allowed")
     assert done.exit_code == 0, done.output
     assert f"  signed by ann@example.org with {fingerprint}, timestamp 20" in done.stdout

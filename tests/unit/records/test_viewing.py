@@ -126,7 +126,7 @@ def test_closing_seals_and_protects_notebooks_and_leaves_checkpoints_out(tmp_pat
         put(directory / name, payload("sealed.saved"))
     closing.close(directory)
     assert (directory / NOTEBOOK).read_bytes() == payload("sealed.written")
-    assert (directory / NOTEBOOK).stat().st_mode & 0o777 == 0o444
+    assert (directory / NOTEBOOK).stat().st_mode & 0o777 == 0o400
     assert CHECKPOINT not in json.loads((directory / RECORD).read_text())["files"]
 
 
