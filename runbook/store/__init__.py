@@ -6,6 +6,7 @@ layout       the names in the directory
 encryption   age, to SSH keys or age keys
 compression  gzip
 blobs        the files, written once and verified whenever they are read
+pieces       an archive in files that later backups reuse
 manifest     what one backup contains
 health       what one part of it holds and lacks
 format1      the same, derived from a manifest of format 1

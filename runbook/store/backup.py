@@ -21,10 +21,11 @@ from runbook.store.blobs import Blobs
 from runbook.store.encryption import Identities
 from runbook.store.layout import LARGEST, MANIFEST, STATEMENT
 from runbook.store.manifest import BackupManifest, Entry
+from runbook.store.pieces import read_archive, read_list
 from runbook.store.proofs import refuted
 
 _READERS = 8
-"""How many files are checked at the same time. Each takes a few MB of memory."""
+"""How many files are checked at the same time. Each takes a few MB of memory, or 100 MB if it is in pieces."""
 _ANOTHER = "use another backup"
 
 
@@ -73,7 +74,20 @@ class Backup:
 
     def chunks(self, name: str) -> Iterator[bytes]:
         """Yield the content of an entry. Raises BackupError; for damage, at the latest in place of the last chunk."""
-        return self.blobs.read(self.entry(name), self.identities if self.manifest.recipients else None, name)
+        entry, identities = self.entry(name), self.identities if self.manifest.recipients else None
+        if entry.pieces:
+            return read_archive(self.blobs, entry, identities, name)
+        return self.blobs.read(entry, identities, name)
+
+    def stored_files(self) -> set[str]:
+        """Return the digests of all its files in the store. Raises BackupError if a list of pieces is damaged."""
+        entries = self.manifest.entries.values()
+        pieces = (extent.piece for entry in entries if entry.pieces for extent in read_list(self.blobs, entry))
+        try:
+            return {*(entry.stored for entry in entries), *pieces}
+        except BackupError as error:
+            hint = f"fetch that file from a copy of the store, or delete {self.directory}"
+            raise BackupError(f"the files of backup {self.id} cannot be determined: {error.message}", hint) from error
 
     def read(self, name: str) -> bytes:
         """Return the content of a small entry. Raises BackupError."""
@@ -92,7 +106,9 @@ class Backup:
         def fault(name: str) -> str | None:
             """Read one entry, and describe its damage; None if it is intact."""
             emit_progress(f"check {name}")
-            if not self.identities.keys:
+            if self.entry(name).pieces and self.manifest.recipients and not self.identities.keys:
+                return self._find_damaged_piece(name)
+            if not (self.identities.keys or self.entry(name).pieces):
                 text = self.blobs.fault(self.entry(name).stored, name)
                 if text or self.manifest.recipients or not self.entry(name).compression:
                     return text
@@ -113,6 +129,15 @@ class Backup:
             )
         )
         return {name: text for name in chosen if (text := fault_by_file[self.entry(name).stored])}
+
+    def _find_damaged_piece(self, name: str) -> str | None:
+        """Check the list and the pieces of an entry without a key. Describe the first damage; None if there is none."""
+        try:
+            pieces = {extent.piece for extent in read_list(self.blobs, self.entry(name))}
+        except BackupError as error:
+            return error.message
+        faults = (f"{self.blobs.path(piece)}: {text}" for piece in pieces if (text := self.blobs.fault(piece, name)))
+        return next(faults, None)
 
     def require(self, names: Iterable[str] | None = None) -> None:
         """Read these entries, or all; raise BackupError for damage or a wrong key. Call it before any change."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import hashlib
+import io
 import os
 import shutil
 import tempfile
@@ -22,7 +23,7 @@ from runbook._util.paths import open_regular, read_regular
 from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import reported
 from runbook.records.files import sync_directory
-from runbook.store.compression import SAMPLE, compressed, decompressed, is_worthwhile
+from runbook.store.compression import SAMPLE, compressed, decompress_piece, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients
 from runbook.store.layout import is_stray
 from runbook.store.manifest import Compression, Digest, Entry
@@ -32,6 +33,8 @@ _DIGEST_PATH = f"{'[0-9a-f]' * 2}/{'[0-9a-f]' * 64}"
 """The pattern of the store's own files, which no stray file matches."""
 _INDEX_SUFFIXES: dict[Compression, str] = {"gzip": ".gz", "": ""}
 """A writer of format 1 finds only names without a suffix, and so never takes a compressed file for its content."""
+_SPANS = ".spans"
+"""The suffix of the index files that describe the content of a piece."""
 
 
 @dataclass(frozen=True)
@@ -52,9 +55,9 @@ class Blobs:
         """Return the path of a file by its digest."""
         return self.root / "files" / stored[:2] / stored
 
-    def find(self, sha256: str, recipients: Recipients) -> Entry | None:
+    def find(self, sha256: str, recipients: Recipients, forms: Iterable[Compression] = _INDEX_SUFFIXES) -> Entry | None:
         """Return the entry of a content that is stored for these recipients. The file is read: it may have decayed."""
-        for compression in _INDEX_SUFFIXES:
+        for compression in forms:
             entry = _read_index_entry(self._build_index_path(sha256, recipients, compression))
             if entry and (entry.sha256, entry.compression) == (sha256, compression) and not self.fault(entry.stored):
                 return entry
@@ -73,12 +76,48 @@ class Blobs:
                 return known, False
         return self._write_content(chain([head], pieces), recipients, "gzip" if is_worthwhile(head) else "", expected)
 
+    def add_piece(self, content: bytes, spans: bytes, recipients: Recipients) -> tuple[str, bool]:
+        """Store a piece, always compressed, and index its `spans`. Return its stored digest, and whether it is new."""
+        entry, is_new = self._write_content([content], recipients, "gzip", None, ["gzip"])
+        with self._open_temporary_file() as (handle, name), writing(self.root):
+            _write_all(handle, _seal_spans(entry.stored, spans) + spans)
+            self._move_into_place(handle, name, self._build_spans_path(entry.stored, recipients), durable=False)
+        return entry.stored, is_new
+
+    def find_spans(self, stored: str, recipients: Recipients) -> bytes:
+        """Return the spans of a piece; nothing if it has other recipients, or its index is missing or damaged."""
+        try:
+            indexed = read_regular(self._build_spans_path(stored, recipients), CHUNK)
+        except OSError:
+            return b""
+        seal, spans = indexed[:32], indexed[32:]
+        return spans if seal == _seal_spans(stored, spans) else b""
+
+    def read_piece(self, stored: str, identities: Identities | None, limit: int) -> bytes:
+        """Return the content of a piece, which has up to `limit` bytes. Raises BackupError."""
+        path = self.path(stored)
+        try:
+            data = read_regular(path, 2 * limit)
+        except OSError as error:
+            raise BackupError(f"{path}: {error.strerror}", "use another backup") from error
+        if hashlib.sha256(data).hexdigest() != stored:
+            raise BackupError(f"{path}: damaged: it has another SHA-256", "use another backup")
+        if identities:
+            data = b"".join(identities.decrypt(io.BytesIO(data)))
+        return decompress_piece(data, limit)
+
     def _write_content(
-        self, chunks: Iterable[bytes], recipients: Recipients, compression: Compression, expected: str | None
+        self,
+        chunks: Iterable[bytes],
+        recipients: Recipients,
+        compression: Compression,
+        expected: str | None,
+        forms: Iterable[Compression] = _INDEX_SUFFIXES,
     ) -> tuple[Entry, bool]:
         """Compress, encrypt and store a content, and index it. Return its entry, and whether the content is new.
 
-        Raises BackupError if it cannot be written, or if its SHA-256 is not `expected`.
+        A stored file in one of `forms` is reused. Raises BackupError if it cannot be written, or if its SHA-256 is not
+        `expected`.
         """
         content, stored, length = hashlib.sha256(), hashlib.sha256(), 0
         is_verbatim = not (recipients.keys or compression)
@@ -104,7 +143,7 @@ class Blobs:
                     f"a file for the backup arrived with SHA-256 {sha256}, not {expected}",
                     "check whether the original is damaged or was changed during the backup, then repeat this command",
                 )
-            if known := self.find(sha256, recipients):
+            if known := self.find(sha256, recipients, forms):
                 return known, False
             entry = Entry(sha256, length, sha256 if is_verbatim else stored.hexdigest(), compression=compression)
             self._move_into_place(handle, name, self.path(entry.stored))
@@ -115,9 +154,9 @@ class Blobs:
             )  # checked on use
         return entry, True
 
-    def sync(self, entries: Iterable[Entry]) -> None:
-        """Make the names of these files durable, as their contents are. Raises OSError."""
-        for directory in {self.path(entry.stored).parent for entry in entries}:
+    def sync(self) -> None:
+        """Make the names of the files durable, as their contents are. Raises OSError."""
+        for directory in self.root.glob("files/[0-9a-f][0-9a-f]"):
             sync_directory(directory)
         sync_directory(self.root / "files")
 
@@ -170,6 +209,9 @@ class Blobs:
                 entry = _read_index_entry(path)
                 if entry is None or not self.path(entry.stored).exists():
                     path.unlink()
+        for path in self.root.glob(f"index/*/{_DIGEST_PATH}{_SPANS}"):
+            if not self.path(path.stem).exists():
+                path.unlink()
 
     def clear_temporary(self) -> None:
         """Create the directory `temporary`, or remove what earlier commands have left in it. Raises OSError."""
@@ -187,6 +229,9 @@ class Blobs:
     def _build_index_path(self, sha256: str, recipients: Recipients, compression: Compression) -> Path:
         name = f"{from_builtins(sha256, Digest)}{_INDEX_SUFFIXES[compression]}"
         return self.root / "index" / recipients.id / sha256[:2] / name
+
+    def _build_spans_path(self, stored: str, recipients: Recipients) -> Path:
+        return self.root / "index" / recipients.id / stored[:2] / f"{stored}{_SPANS}"
 
     @contextmanager
     def _open_temporary_file(self) -> Iterator[tuple[int, str]]:
@@ -206,6 +251,11 @@ class Blobs:
                 os.fsync(handle)
             path.parent.mkdir(parents=True, exist_ok=True)
             os.replace(name, path)
+
+
+def _seal_spans(stored: str, spans: bytes) -> bytes:
+    """Return the checksum of a piece's index. A wrong offset in it would go unnoticed until a restore."""
+    return hashlib.sha256(stored.encode() + spans).digest()
 
 
 def _read_index_entry(path: Path) -> Entry | None:

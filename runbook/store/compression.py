@@ -60,5 +60,17 @@ def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
         raise _build_damage_error("it ends early")
 
 
+def decompress_piece(data: bytes, limit: int) -> bytes:
+    """Return the content of one member of gzip. Raises BackupError if it is damaged, or has over `limit` bytes."""
+    decompressor = isal_zlib.decompressobj(_GZIP)
+    try:
+        content = decompressor.decompress(data, limit)
+    except isal_zlib.error as error:  # type: ignore[misc]  # its stub declares an instance
+        raise _build_damage_error(str(error)) from error
+    if not decompressor.eof:
+        raise _build_damage_error(f"it does not end within {limit:,} bytes")
+    return content
+
+
 def _build_damage_error(reason: str) -> BackupError:
     return BackupError(f"damaged: cannot be decompressed: {reason}", "use another backup")

@@ -12,6 +12,7 @@ from runbook.store.backup import Backup
 from runbook.store.blobs import Blobs
 from runbook.store.encryption import Identities
 from runbook.store.layout import BACKUP_NAME, MANIFEST
+from runbook.store.manifest import Entry
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,10 @@ class StoreDirectory:
                 continue
             if backup.manifest.site == site:
                 yield backup
+
+    def newest_entries(self, site: str, prefix: str) -> dict[str, Entry]:
+        """Return, for each name that begins with `prefix`, the entry in the site's newest backup that has it."""
+        return {name: backup.entry(name) for backup in self.readable(site) for name in backup.names(prefix)}
 
     def backups(self) -> tuple[list[Backup], dict[str, BackupError]]:
         """Return the backups, the oldest first, and the error of each whose manifest cannot be read."""

@@ -13,7 +13,7 @@ from runbook.errors import BackupError
 from runbook.store import format1
 from runbook.store.health import PartHealth
 
-FORMAT = 2
+FORMAT = 3
 """The format in which stores and manifests are written. All earlier ones are read."""
 CLOCK_SKEW = timedelta(minutes=10)
 """How far the clock of the machine that made a backup may be ahead before its date counts as in the future."""
@@ -24,10 +24,19 @@ EntryName = Annotated[str, msgspec.Meta(pattern=r"\A(?!(.*/)?\.\.?(/|\Z))[^/\x00
 """A relative path without `.` and `..`, which therefore stays below any directory."""
 
 
+class PieceList(msgspec.Struct, frozen=True):
+    """The content of a stored file that lists the pieces of an entry. It is never encrypted."""
+
+    sha256: Digest
+    size: int
+    compression: Compression
+
+
 class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     """One file of a backup: `sha256` and `size` of its content, and the digest under which it is `stored`.
 
     `facts`: what its part records about it; never a secret. `compression`: what was applied before the encryption.
+    `pieces`: if it is set, the stored file is this list of the pieces that have the content.
     """
 
     sha256: Digest
@@ -35,6 +44,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     stored: Digest
     facts: dict[str, Any] = {}  # msgspec copies it
     compression: Compression = ""
+    pieces: PieceList | None = None
 
 
 class BackupManifest(msgspec.Struct, frozen=True):

@@ -108,13 +108,14 @@ def _require_intact(backups: Sequence[Backup]) -> None:
 def _delete_backups(store: StoreDirectory, names: Collection[str], kept: Sequence[Backup]) -> int:
     """Delete the backups `names`, and every file that no backup in `kept` uses. Return the bytes freed."""
     blobs = store.blobs
+    used = {digest for backup in kept for digest in backup.stored_files()}
     with writing(store.root):
         blobs.clear_temporary()
         for name in names:  # first out of sight, so that no backup is listed with files missing
             (store.root / "backups" / name).rename(blobs.temporary / name)
         files.sync_directory(store.root / "backups")
         blobs.clear_temporary()
-        unused = blobs.unused(entry.stored for backup in kept for entry in backup.manifest.entries.values())
+        unused = blobs.unused(used)
         freed = sum(path.stat().st_size for path in unused)
         for path in unused:
             path.unlink()

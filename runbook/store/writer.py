@@ -21,6 +21,7 @@ from runbook.store.encryption import Recipients
 from runbook.store.health import PartHealth
 from runbook.store.layout import MANIFEST, STATEMENT, TIME
 from runbook.store.manifest import FORMAT, BackupManifest, Entry, check_name
+from runbook.store.pieces import ArchiveWriter
 
 
 @dataclass
@@ -68,6 +69,15 @@ class BackupWriter:
             self.new_bytes += entry.size if new else 0
         return self._register_entry(name, entry, facts)
 
+    def add_archive(self, name: str, chunks: Iterable[bytes], previous: Entry | None, **facts: Any) -> Entry:
+        """Like `add`, for a tar archive. It is stored in pieces, and shares those of `previous` that still fit."""
+        check_name(name)
+        archive = ArchiveWriter(self.store.blobs, self.recipients)
+        entry = archive.add(chunks, previous)
+        with self._counting:
+            self.new_bytes += archive.new_bytes
+        return self._register_entry(name, entry, facts)
+
     def add_json(self, name: str, data: Any, **facts: Any) -> Entry:
         """Store a value as JSON with sorted keys, so that equal values are stored once."""
         return self.add(name, [json.dumps(data, indent=1, sort_keys=True).encode() + b"\n"], **facts)
@@ -89,7 +99,7 @@ class BackupWriter:
             staged.mkdir()
             for file, data in {MANIFEST: content, **signed}.items():
                 files.create(staged / file, data)
-            self.store.blobs.sync(self.entries.values())
+            self.store.blobs.sync()
             files.sync_directory(root)  # the names `files` and `backups`
             staged.rename(root / "backups" / name)
             files.sync_directory(root / "backups")

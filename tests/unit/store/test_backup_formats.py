@@ -92,7 +92,7 @@ def test_a_store_of_format_1_is_continued_with_its_files_and_index(old_store: St
         (old_store.root / directory / digest[:2]).mkdir(parents=True, exist_ok=True)
         (old_store.root / directory / digest[:2] / digest).write_bytes(content)
     with old_store.writer("example", Recipients()) as writer:
-        assert json.loads((old_store.root / "store.json").read_text()) == {"format": 2}
+        assert json.loads((old_store.root / "store.json").read_text()) == {"format": 3}
         assert writer.add("same", [ROWS]).stored == digest
         writer.add("new", [ROWS, ROWS])
         new = writer.finish()
