@@ -260,7 +260,7 @@ backups:
     weekly: 0 # for weeks
     monthly: 0 # for months
     yearly: 0 # for years
-    within: null # all backups of this period before the newest one, for instance 2d or 1y6m
+    within: null # all backups of this period before the newest one, such as 1y6m; null: 7d beside any other rule
 
 # Warnings that raise no alarm until they get worse. The daily check prints the lines to paste here.
 # accepted_warnings:

@@ -123,6 +123,8 @@ def adopt(
         command = f"runbook init . --timers {shlex.quote(str(output))} --install"
         if notify:
             command += " --test-alarm"
+        else:
+            command = f"set `notify` in {output}, then run {command}"
     ending = _build_closing_lines(adoption, output, command)
     if ask_password and adoption.site.ssh.password == _TYPED:
         setting = f"read -rs {_VARIABLE}; export {_VARIABLE}"

@@ -20,6 +20,7 @@ from runbook.errors import BackupError
 if TYPE_CHECKING:
     from runbook.site.schema import KeepParameters
     from runbook.store import Backup, Store
+    from runbook.store.ledger import LossLedger
     from runbook.store.retention import Retention
 
 _COUNTS = {
@@ -122,11 +123,12 @@ def backup_prune(
     """Remove the backups that no rule keeps, after listing them and asking.
 
     With SITE, only its own backups are pruned, and each rule that no option names is that of its `backups.keep`. With
-    DIR, the rules apply to each site in it. They mean the same as in `restic forget`.
+    DIR, only the options count, for each site in it. The rules mean the same as in `restic forget`.
 
     The newest whole copy of each part of a site is always kept. A copy that is empty, has failed its proof or is dated
     in the future does not replace it. The last copy of a table, app, image or other item, and the last proved copy of
-    a part, is named, and is removed only after a question of its own, or with --last-copies.
+    a part, is named, and is removed only after a question of its own, or with --last-copies. That ends after 35 days
+    for a deleted app, an old tag and a dated table with a successor.
 
     The copy from before a loss stays, even with --last-copies, until --accept-loss names the item. That also ends the
     warning. ITEM may be a pattern, such as 'shop.*'. ITEM@BACKUP leaves out the losses after that backup.
@@ -149,7 +151,7 @@ def backup_prune(
     pruning = _decide_pruning(store, rules, keep, damaged=damaged, last_copies=last_copies)
     if as_json:
         freed = 0
-        if pruning.names and not dry_run:
+        if not dry_run:
             freed = pruning.remove(store, pruning.names)
         asked = {"rules": policy.rules_of(rules), "cut_off": keep and keep.isoformat(), "dry_run": dry_run}
         print_json({**asked, "backups": pruning.data(), "remove": pruning.names, "freed_bytes": freed})
@@ -183,8 +185,7 @@ def _accept_losses(store: Store, targets: Sequence[str], *, dry_run: bool, as_js
         ledgers = [LossLedger.read(store, site, backups, volatile.get(site)) for site in sites]
         lines = accept_losses(ledgers, targets)
         if not dry_run:
-            for ledger in ledgers:
-                ledger.keep(store)
+            _store_acceptance(store, ledgers)
     if as_json:
         print_json({"accepted": lines, "dry_run": dry_run})
     elif dry_run:
@@ -194,13 +195,23 @@ def _accept_losses(store: Store, targets: Sequence[str], *, dry_run: bool, as_js
         echo("nothing was removed; the next `prune` may remove the copies from before an accepted loss", err=True)
 
 
+def _store_acceptance(store: Store, ledgers: Sequence[LossLedger]) -> None:
+    """Write the ledgers to the locked store. On a full disk, first delete the files that no backup uses."""
+    from runbook.store import removal
+
+    unwritten = removal.store_ledgers(store, ledgers)
+    if unwritten:
+        removal.remove(store, (), {}, then_store=unwritten)
+
+
 def _merge_keep_rules(options: Mapping[str, Any]) -> KeepParameters:
     """Return the rules of the site, if one is named, with those of the options in their place."""
     from runbook.site.schema import KeepParameters
+    from runbook.store.policy import with_default_period
 
     given = {name.removeprefix("keep_"): value for name, value in options.items() if value is not None}
     if site := named_site():
-        return site.backups.keep.model_copy(update=given)
+        return with_default_period(site.backups.keep.model_copy(update=given))
     return KeepParameters(**given)
 
 
@@ -211,7 +222,7 @@ def _decide_pruning(
 
     Raises BackupError if a manifest cannot be read and is not to be removed: its files would count as unused.
     """
-    from runbook.store import policy
+    from runbook.store import policy, readers
 
     readable, unreadable = backups_in(store)
     if unreadable and not damaged:
@@ -221,6 +232,8 @@ def _decide_pruning(
     for item in readable:
         if keep and keep <= item.manifest.started and not item.manifest.is_future:
             reasons.setdefault(item.id, []).append("after the cut-off")
+        if item.id not in reasons and readers.is_in_use(item):
+            retention.protected.setdefault(item.id, readers.IN_USE)
     removable = [item.id for item in readable if item.id not in reasons and item.id not in retention.protected]
     held_back = [name for name in removable if name in retention.last_copies and not last_copies]
     names = [*(name for name in removable if name not in held_back), *unreadable]
@@ -276,10 +289,11 @@ def _ask_and_remove(store: Store, pruning: _Pruning, *, yes: bool) -> None:
         names += held_back
     elif held_back:
         echo(f"kept {plural(len(held_back), 'backup')} with last copies; to remove those, add --last-copies", err=True)
-    if not names:
+    freed = pruning.remove(store, names)  # also the files that a killed backup or prune has left
+    if names or freed:
+        echo(f"{size(freed)} freed")
+    else:
         echo("nothing to remove")
-        return
-    echo(f"{size(pruning.remove(store, names))} freed")
 
 
 def _confirm_loss(names: Sequence[str]) -> bool:

@@ -596,7 +596,8 @@ class KeepParameters(Parameters):
     weekly: KeepCount = 0  # likewise for weeks, from Monday to Sunday
     monthly: KeepCount = 0  # likewise for months
     yearly: KeepCount = 0  # likewise for years
-    within: Period | None = None  # all backups of this period before the newest one, such as 2d or 1y6m
+    # All backups of this period before the newest one, such as 2d or 1y6m. null: 7d beside any other rule; 0d: off.
+    within: Period | None = None
 
 
 class BackupParameters(Parameters):

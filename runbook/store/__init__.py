@@ -22,6 +22,8 @@ acceptance   accept losses
 losses       what a chosen backup lacks that earlier ones have
 policy       which backups the rules of `prune` select
 retention    which backups must stay
+rotation     which deletions are ordinary work
+readers      the backups that a restore is reading
 removal      remove backups and their files
 proofs       the results of loading a backup into scratch servers
 attempts     restores that have not finished

@@ -10,6 +10,7 @@ from typing import Annotated
 import msgspec
 
 from runbook._util.decoding import from_json
+from runbook._util.ownership import give_to_owner
 from runbook.errors import BackupError, RecordError
 from runbook.records import files
 from runbook.store.blobs import writing
@@ -68,6 +69,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
                 path.parent.mkdir(exist_ok=True)
                 files.sync_directory(store.root)
                 files.replace(path, msgspec.json.encode(self) + b"\n")
+                give_to_owner(path.parent)
             else:
                 path.unlink(missing_ok=True)
 

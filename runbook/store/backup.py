@@ -11,6 +11,7 @@ from typing import Any
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.hashing import sha256
+from runbook._util.ownership import give_to_owner
 from runbook._util.paths import read_regular
 from runbook.errors import BackupError, RecordError
 from runbook.events import emit_progress
@@ -167,7 +168,9 @@ class Backup:
 
     def annotate(self, name: str, data: Any) -> None:
         """Write `data`, such as a proof's result, to an unsigned JSON file beside the manifest."""
-        files.replace(self.directory / f"{name}.note.json", json.dumps(data, indent=1, default=str).encode() + b"\n")
+        path = self.directory / f"{name}.note.json"
+        files.replace(path, json.dumps(data, indent=1, default=str).encode() + b"\n")
+        give_to_owner(path)
 
     def annotation(self, name: str) -> Any:
         """Return the data that `annotate` wrote under `name`; None if it is missing or cannot be read."""

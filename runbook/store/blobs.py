@@ -299,7 +299,9 @@ def writing(root: Path) -> Iterator[None]:
     except OSError as error:
         _raise_if_full(root, error)
         hint = "check its disk and its permissions, then repeat this command: what is stored is not transferred again"
-        raise BackupError(f"{root}: cannot be written: {error.strerror}", hint) from error
+        if isinstance(error, PermissionError):
+            hint = f"if a run as root has left it, run: sudo chown -R --reference={root} {root}; otherwise {hint}"
+        raise BackupError(f"{error.filename or root}: cannot be written: {error.strerror}", hint) from error
 
 
 def _raise_if_full(root: Path, error: BaseException | None) -> None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -23,6 +24,7 @@ from runbook.store.losses import REPORTED, STATEFUL
 from runbook.store.manifest import CLOCK_SKEW, BackupManifest
 from runbook.store.proofs import refuted
 from runbook.store.ranges import LEVEL, RECENT, AwareTime, ItemRange
+from runbook.store.rotation import name_series, rank_in_series
 from runbook.store.sizes import ITEMS, ItemSizes, describe_fall, find_lost_unit, read_sizes
 
 FORMAT = 1
@@ -68,6 +70,10 @@ class StoredLoss(msgspec.Struct, omit_defaults=True):
     def name(self) -> str:
         """The item without its kind."""
         return self.item.split(" ", 1)[-1]
+
+    def concerns(self, selects: Callable[[str], bool] | None) -> bool:
+        """Return whether an item of this loss is selected. None selects the whole part."""
+        return selects is None or any(map(selects, self.gone or [self.item]))
 
     def find_copies(self, backups: Sequence[Backup]) -> list[Backup]:
         """Return the newest of a site's backups (the oldest first) that has the item from before this loss.
@@ -146,6 +152,15 @@ class LossLedger(msgspec.Struct):
     def unaccepted(self) -> list[StoredLoss]:
         """The losses whose earlier copies must stay."""
         return [loss for loss in self.losses if not loss.accepted]
+
+    def list_losses_in(self, manifest: BackupManifest) -> list[StoredLoss]:
+        """Return the unaccepted losses that preceded a backup, except those that a restore had repaired by then."""
+        losses = []
+        for loss in self.unaccepted:
+            is_repaired = loss.is_restored and loss.recovered and loss.recovered <= manifest.started
+            if loss.time <= manifest.started and not is_repaired and not self.is_volatile(loss.item):
+                losses.append(loss)
+        return losses
 
     def is_stored(self, store: StoreDirectory, loss: StoredLoss) -> bool:
         """Return whether the ledger's file has this loss. Until then, a new `volatile` pattern can suppress it."""
@@ -236,11 +251,12 @@ class LossLedger(msgspec.Struct):
         time = manifest.started
         ranges = self.ranges.setdefault(part, {})
         sizes = self._measure_items(manifest, part)
+        rotated = self._settle_rotations(manifest) if part == "database" else set()
         new_losses = []
         for item, size in sizes.items():
             item_range = ranges.setdefault(item, ItemRange(time, time))
             unit = find_lost_unit(item_range.find_low(time), size)
-            if unit and not self.is_volatile(item):
+            if unit and not self.is_volatile(item) and item not in rotated:
                 before, after = item_range.last[unit], size[unit]
                 text = describe_fall(unit, before, after)
                 loss = StoredLoss(part, item, manifest.id, time, unit, before, after, text)
@@ -265,6 +281,35 @@ class LossLedger(msgspec.Struct):
         ]:
             if not any(ranges[item].last.values()):
                 del ranges[item]
+
+    def _settle_rotations(self, manifest: BackupManifest) -> set[str]:
+        """Return the dated tables that were dropped by habit, and forget the losses with which that habit began.
+
+        The oldest tables of a series are gone, as the time before, and at least as many are new since. So the first
+        such drop is a loss, and so is any that takes more tables, or others than the oldest.
+        """
+        health, ranges = manifest.health("database"), self.ranges["database"]
+        by_series = defaultdict(list)
+        for item in ranges.keys() | health.holds.union(health.lacks):
+            if item.startswith("table ") and (series := name_series(item)):
+                by_series[series].append(item)
+        rotated = set()
+        for items in by_series.values():
+            present = {item for item in items if item in health.holds or item in health.lacks}
+            gone = {item for item in items if item not in present and ranges[item].last.get("rows")}
+            earlier = set(items) - present - gone
+            if not (present and gone and earlier):
+                continue
+            last_drop = max(ranges[item].last_seen for item in earlier)
+            new = [item for item in present if item not in ranges or ranges[item].first_seen > last_drop]
+            if len(gone) > len(new) or max(map(rank_in_series, gone)) > min(map(rank_in_series, present)):
+                continue
+            rotated |= gone
+            first_drops = [loss for loss in self.losses if loss.item in earlier and loss.time == last_drop]
+            is_oldest = all(rank_in_series(loss.item) < min(map(rank_in_series, gone)) for loss in first_drops)
+            if is_oldest and len(first_drops) <= len(gone):
+                self.losses = [loss for loss in self.losses if loss not in first_drops]
+        return rotated
 
     def _fill_part_loss(
         self, loss: StoredLoss, manifest: BackupManifest, previous: BackupManifest | None, *, has_others: bool

@@ -26,6 +26,16 @@ def rules_of(keep: KeepParameters) -> dict[str, int | str]:
     return {name: value for name, value in keep if re.search("[1-9]", str(value))}
 
 
+def with_default_period(keep: KeepParameters) -> KeepParameters:
+    """Return a site's rules with the default of `within`. It only adds to other rules: alone, it would prune all else.
+
+    Without it, a backup that is made after an accident would displace that day's good one.
+    """
+    if keep.within is None and rules_of(keep):
+        return keep.model_copy(update={"within": "7d"})
+    return keep
+
+
 def in_words(keep: KeepParameters) -> str:
     """Return the rules that are turned on: `daily 7, within 1 year 6 months`."""
     rules = rules_of(keep)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from runbook._util.wording import first
-from runbook.errors import BackupError
+from runbook.errors import BackupError, StoreFull
 from runbook.records import files
 from runbook.store.attempts import unfinished_restores
 from runbook.store.backup import Backup
@@ -13,6 +13,7 @@ from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
 from runbook.store.layout import BACKUP_NAME, TIME
 from runbook.store.ledger import LossLedger, VolatileBySite, read_ledgers
+from runbook.store.readers import IN_USE, is_in_use
 from runbook.store.retention import Retention
 
 
@@ -21,10 +22,12 @@ def remove(
     names: Collection[str],
     losing: Mapping[str, Collection[str]],
     volatile: VolatileBySite | None = None,
+    then_store: Sequence[LossLedger] = (),
 ) -> int:
     """Delete the backups `names` and their unshared files, update the ledgers, and return the bytes freed.
 
-    The caller holds the store's lock. See `Store.remove` for the arguments and errors.
+    The caller holds the store's lock. `then_store`: further ledgers to write once there is room.
+    See `Store.remove` for the arguments and errors.
     """
     readable, damaged = store.backups()
     if unknown := set(names) - set(store.ids()):
@@ -44,12 +47,34 @@ def remove(
             hint = f"make a new backup, then prune again; or delete {store.root / 'backups' / name} yourself"
             raise BackupError(f"{name} cannot be read, and may be the last complete backup of its site", hint)
         _require_no_loss_after(name, ledgers, readable)
-    needed = [backup for backup in kept if backup.id in retention.protected or backup.id in retention.last_copies]
-    _require_intact([backup for backup in needed if backup.manifest.is_routine])
-    for site in {backup.manifest.site for backup in readable if backup.id in names}:
-        if isinstance(ledger := ledgers[site], LossLedger):
-            ledger.keep(store)  # the backups that go are the evidence of its ranges
-    return _delete_backups(store, names, kept)
+    if names:
+        needed = [backup for backup in kept if backup.id in retention.protected or backup.id in retention.last_copies]
+        _require_intact([backup for backup in needed if backup.manifest.is_routine])
+    leaving = [backup for backup in readable if backup.id in names]
+    if used := [backup.id for backup in leaving if is_in_use(backup)]:
+        raise BackupError(f"backup {used[0]} cannot be removed: {IN_USE}", "prune again when it has ended")
+    affected = (ledgers[site] for site in {backup.manifest.site for backup in leaving})
+    try:
+        # The backups that go are the evidence of the ranges. A kill loses no loss: the backups around it stay.
+        unwritten = store_ledgers(store, [ledger for ledger in affected if isinstance(ledger, LossLedger)])
+        freed = _delete_backups(store, names, kept)
+        for ledger in (*unwritten, *then_store):
+            ledger.keep(store)
+    except StoreFull as error:
+        error.hint = "delete another file on that disk, or enlarge it; then repeat this command"
+        raise
+    return freed
+
+
+def store_ledgers(store: StoreDirectory, ledgers: Sequence[LossLedger]) -> list[LossLedger]:
+    """Write the ledgers, and return those for which the disk has no room."""
+    unwritten = []
+    for ledger in ledgers:
+        try:
+            ledger.keep(store)
+        except StoreFull:
+            unwritten.append(ledger)
+    return unwritten
 
 
 def _require_no_loss_after(
@@ -111,6 +136,8 @@ def _delete_backups(store: StoreDirectory, names: Collection[str], kept: Sequenc
     used = {digest for backup in kept for digest in backup.stored_files()}
     with writing(store.root):
         blobs.clear_temporary()
+        if not (store.root / "backups").exists():  # no backup was ever begun
+            return 0
         for name in names:  # first out of sight, so that no backup is listed with files missing
             (store.root / "backups" / name).rename(blobs.temporary / name)
         files.sync_directory(store.root / "backups")

@@ -14,7 +14,10 @@ from runbook.store.backup import Backup
 from runbook.store.directory import StoreDirectory
 from runbook.store.health import PartHealth
 from runbook.store.ledger import LossLedger, read_ledgers
+from runbook.store.manifest import BackupManifest
 from runbook.store.proofs import ProofResult, proofs_of, refuted
+from runbook.store.ranges import RECENT
+from runbook.store.rotation import LaterItems
 from runbook.store.sizes import ItemSizes, find_shrunk, read_sizes
 
 
@@ -115,18 +118,23 @@ class _SiteHistory:
         """Yield each backup that has items of a part which no later routine backup has, with these items.
 
         A copy whose proof failed, or that is unfinished, replaces only other such copies. What a restore has saved
-        counts as older than all routine backups: the operator chose to replace it.
+        counts as older than all routine backups: the operator chose to replace it. An item that ordinary work has
+        deleted counts only while its backup is at most `RECENT` older than the newest copy.
         """
-        in_any, in_trusted = _HeldItems(), _HeldItems()
-        for backup, health in sorted(self._list_copies(part), key=lambda copy: bool(copy[0].manifest.before_restore)):
+        in_any, in_trusted = _HeldItems(part), _HeldItems(part)
+        copies = sorted(self._list_copies(part), key=lambda copy: bool(copy[0].manifest.before_restore))
+        newest = next((backup.manifest for backup, _ in copies if backup.manifest.is_routine), None)
+        for backup, health in copies:
             is_doubtful = health.unfinished or part in self._refuted[backup.id]
             later = in_any if is_doubtful else in_trusted
             sizes = read_sizes(backup.manifest, part)
+            is_old = newest and backup.manifest.is_routine and backup.manifest.started < newest.started - RECENT
             items = [
                 f"{part}: {item}{change}"
                 for item, change in later.find_missing(health, sizes).items()
                 if not self._ledger.is_dispensable(backup.manifest, part, item)
                 if not (change and backup.manifest.is_routine and self._ledger.is_volatile(item))
+                if not (newest and is_old and self._is_ordinary_deletion(item, later, newest, part))
             ]
             if items:
                 yield backup.id, items
@@ -134,6 +142,15 @@ class _SiteHistory:
                 in_any.add(health, sizes)
                 if not is_doubtful:
                     in_trusted.add(health, sizes)
+
+    def _is_ordinary_deletion(self, item: str, later: _HeldItems, newest: BackupManifest, part: str) -> bool:
+        """Return whether an item is gone by ordinary work. The `newest` copy must neither lack nor need it."""
+        health = newest.health(part)
+        if item in health.lacks or item in newest.parts.get(part, {}).get("needed", ()) or item in health.holds:
+            return False
+        if any(lack.startswith(("database ", "repository ")) for lack in health.lacks):  # their items are unknown
+            return False
+        return self._ledger.is_volatile(item) or later.items.explain_deletion(item)
 
     def last_proved(self, part: str) -> str | None:
         """Return the newest routine backup whose copy of a part has passed its proof."""
@@ -190,7 +207,8 @@ class _SiteHistory:
 class _HeldItems:
     """The items that any of several copies of a part holds."""
 
-    def __init__(self) -> None:
+    def __init__(self, part: str) -> None:
+        self.items = LaterItems(part)
         self._holds: set[str] = set()
         self._filled: set[str] = set()
         self._unlisted: set[str] = set()
@@ -198,6 +216,7 @@ class _HeldItems:
 
     def add(self, health: PartHealth, sizes: ItemSizes) -> None:
         """Add the items of one more copy, and keep the largest size of each."""
+        self.items.add(health.holds - self._holds)
         self._holds |= health.holds
         self._filled |= health.filled
         self._unlisted.add(health.unlisted)

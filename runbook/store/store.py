@@ -6,7 +6,7 @@ import json
 import os
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import version
@@ -14,6 +14,7 @@ from pathlib import Path
 
 from filelock import FileLock, Timeout
 
+from runbook._util.ownership import give_to_owner
 from runbook._util.paths import read_regular
 from runbook.errors import BackupError, NoSuchBackups
 from runbook.records import files
@@ -30,6 +31,8 @@ from runbook.store.retention import Retention
 from runbook.store.writer import BackupWriter
 
 __all__ = ["MANIFEST", "MARKER", "STATEMENT", "Backup", "BackupWriter", "Store"]
+
+_WRITTEN = (MARKER, "backups", "files", "index", "lock", "losses", "restores", "tmp")
 
 
 @dataclass(frozen=True)
@@ -60,6 +63,7 @@ class Store(StoreDirectory):
                 _require_empty(root)
                 root.chmod(0o700)
                 _write_format_marker(root)
+                give_to_owner(missing[-1] if missing else root / MARKER)
         return cls.open(root)
 
     @classmethod
@@ -76,7 +80,10 @@ class Store(StoreDirectory):
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other commands from writing or pruning. Raises BackupError if another command holds the lock."""
+        """Keep other commands from writing or pruning. Raises BackupError if another command holds the lock.
+
+        At the end, root gives its files to the store's owner, whose timers could otherwise neither read nor prune them.
+        """
         lock = FileLock(self.root / "lock", timeout=0, thread_local=False)
         with writing(self.root):
             try:
@@ -85,10 +92,11 @@ class Store(StoreDirectory):
                 raise BackupError(
                     f"{self.root}: another command is using this directory of backups", "wait until it ends"
                 ) from None
-        try:
+        with ExitStack() as stack:
+            stack.callback(lock.release)
+            for name in _WRITTEN:
+                stack.callback(give_to_owner, self.root / name)
             yield
-        finally:
-            lock.release()
 
     @contextmanager
     def writer(self, site: str, recipients: Recipients) -> Iterator[BackupWriter]:

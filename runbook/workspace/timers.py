@@ -16,7 +16,7 @@ from pathlib import Path
 
 from runbook import secrets, settings
 from runbook._util import notify_syntax
-from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
+from runbook.errors import BackupError, ParameterError, Problem, RecordError, RunbookError, SecretError
 from runbook.records import files, notification
 from runbook.site import Site
 from runbook.store import Identities, Recipients
@@ -85,7 +85,8 @@ def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list
     """Write a site's units to `DIRECTORY`, and delete those of omitted jobs. Return a line for each timer and warning.
 
     With `test_alarm`, the next run of the backup's unit ends with one.
-    Raises, before anything is written, ParameterError if `backups` or `notify` does not suffice, and RunbookError.
+    Raises, before anything is written, ParameterError if `backups`, `notify` or a secret does not suffice,
+    and RunbookError.
     """
     if not (directory / "notebooks").is_dir():
         raise RunbookError(
@@ -93,7 +94,8 @@ def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list
         )
     site = Site.load(site_file)
     _require_backups(site)
-    _require_notify(site, directory, test_alarm)
+    _require_notify(site, directory)
+    _require_secrets(site)
     values = {
         "name": site.name,
         "user": pwd.getpwuid(os.geteuid()).pw_name,
@@ -203,15 +205,37 @@ def _find_notify_command(site: Site) -> str | None:
     return settings.load().notify
 
 
-def _require_notify(site: Site, directory: Path, is_needed: bool) -> None:
-    """Raise ParameterError if a unit cannot run the notification, or if there is none and it `is_needed`."""
+def _require_notify(site: Site, directory: Path) -> None:
+    """Raise ParameterError if there is no notification, or if a unit cannot run it."""
     command = _find_notify_command(site)
-    if not command and is_needed:
-        raise ParameterError([site.problem("notify", "required for --test-alarm", "write notify: mailto:ADDRESS")])
-    if command and (objection := objection_to_notify(command, directory)):
+    if not command:
+        hint = "write `notify: mailto:ADDRESS`; or `notify: /bin/true` if you watch the units in another way"
+        raise ParameterError([site.problem("notify", "required for the timers: nobody would hear of a failure", hint)])
+    if objection := objection_to_notify(command, directory):
         if site.notify:
             raise ParameterError([site.problem("notify", *objection)])
         raise ParameterError.of(settings.path(), "notify", *objection)
+
+
+def _require_secrets(site: Site) -> None:
+    """Raise ParameterError unless each secret that the jobs need is in a file that can be read."""
+    unused = {"apps", "own"}
+    if site.mysql.image not in site.images:
+        unused.add("mysql")
+    problems: dict[str, Problem] = {}  # each host repeats the secrets of `ssh`
+    for field, value in site.model_dump(exclude=unused).items():
+        for reference in dict.fromkeys(secrets.references(value)):
+            if reference.kind != "file":
+                message = f"a timer has neither your variables nor your keyring, so it lacks {reference}"
+                hint = "put the secret in a file with mode 600, and write file:PATH in its place"
+                problems.setdefault(str(reference), site.problem(field, message, hint))
+                continue
+            try:
+                reference.resolve()
+            except SecretError as error:
+                problems.setdefault(str(reference), site.problem(field, error.message, error.hint or ""))
+    if problems:
+        raise ParameterError(problems.values())
 
 
 def _format_unit_name(site: Site, job: TimedJob) -> str:
@@ -266,19 +290,11 @@ def _list_other_sites(site: Site) -> list[str]:
 
 
 def _list_warnings(site: Site) -> Iterator[str]:
-    """Yield a warning for each setting that will fail or send no alarm under a timer."""
-    if not _find_notify_command(site):
-        yield "failures send no notification: set `notify` in the parameters"
+    """Yield a warning for each setting that may fail under a timer."""
     if others := _list_other_sites(site):
         yield (
             f"the store also has backups of {', '.join(others)}, and a backup or prune fails while another one runs: "
             "schedule each site's timers at different times"
         )
-    unused = {"apps", "own"}
-    if site.mysql.image not in site.images:
-        unused.add("mysql")
-    for reference in dict.fromkeys(secrets.references(site.model_dump(exclude=unused))):
-        if reference.kind != "file":
-            yield f"a timer has neither your variables nor your keyring: write file:PATH in place of {reference}"
     if not all(host.ssh.key or host.ssh.password or host.ssh.config for host in site.hosts):
         yield "a timer has no SSH agent: it needs a key in ~/.ssh without a passphrase, ssh.key or ssh.password"

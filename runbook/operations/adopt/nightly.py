@@ -25,7 +25,7 @@ from runbook.workspace import private, timers
 
 KEY = "backup.key"
 """The name of the backups' key in the private directory."""
-KEEP = {"within": "7d", "daily": 7, "weekly": 4, "monthly": 12}
+KEEP = {"daily": 7, "weekly": 4, "monthly": 12}
 """Without `within`, a backup by hand after an accident would displace that day's backup from before it."""
 _MYSQL_LOGINS: dict[Place, str] = {("mysql", "password"): PASSWORD, ("mysql", "root_password"): ROOT_PASSWORD}
 

@@ -116,7 +116,7 @@ class BackupSource(OperationArguments):
         store = self.store()
         reference = self._choose_reference(store, choices or Choices())
         with about("backup"):
-            wanted = _build_item_filters(store, self.of_site or site.name, selection or BackupSelection())
+            wanted = build_item_filters(store, self.of_site or site.name, selection or BackupSelection())
             try:
                 backup = store.find(reference, self.of_site or site.name, parts, wanted)
             except BackupError:
@@ -164,11 +164,11 @@ class BackupSource(OperationArguments):
             return []
         store = self.store()
         return store.passed_over(
-            backup, parts, _build_item_filters(store, backup.manifest.site, selection or BackupSelection())
+            backup, parts, build_item_filters(store, backup.manifest.site, selection or BackupSelection())
         )
 
 
-def _build_item_filters(store: Store, site: str, selection: BackupSelection) -> WantedItems:
+def build_item_filters(store: Store, site: str, selection: BackupSelection) -> WantedItems:
     """Return, by part, a test for the items that `last` must have. A selected app selects its data directories."""
     if selection.data:
         saved = (backup.entry(name).facts for backup in store.readable(site) for name in backup.names("data/"))

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence, Set
+from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import cached_property
 from pathlib import Path
 from typing import Annotated
 
@@ -16,7 +18,7 @@ from runbook.chapter import section
 from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
 from runbook.events import Note, NoteLevel, emit_note
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
-from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
+from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, build_item_filters, refuse
 from runbook.operations.backup.conclusions import restored_lines
 from runbook.operations.backup.data.beside import DataBeside
 from runbook.operations.backup.data.directory import objection_to
@@ -36,8 +38,10 @@ from runbook.remote.modes import Mode
 from runbook.site.arguments import HostNames, Metavar, Names, StoreDirectory
 from runbook.store import Backup, Store
 from runbook.store.choosing import last
+from runbook.store.ledger import LossLedger, accepting_command
 from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import proofs_of, refuted
+from runbook.store.readers import reading
 from runbook.views.cells import flag_cell
 from runbook.views.tables import Table
 
@@ -89,6 +93,15 @@ class Restore(Operation):
 
     arguments: Arguments
 
+    @cached_property
+    def _held(self) -> ExitStack:
+        """Keeps `prune` from the backup until the run ends."""
+        return ExitStack()
+
+    def _release(self) -> None:
+        with self._held:
+            super()._release()
+
     def configure(self, *values: object, **given: object) -> None:
         """Validate the arguments, and store the backup and the parts to restore from it. Raises ParameterError."""
         super().configure(*values, **given)
@@ -133,9 +146,10 @@ class Restore(Operation):
         self._planned_age = self.choices.fixed.get(_AGE, self._ages[-1])
 
     def examine_site(self) -> None:
-        """Record the backup and its age, so that a later apply takes the same. An apply records: nothing
-        changed yet.
+        """Mark the backup as in use. Record it and its age, so that a later apply takes the same. An apply records:
+        nothing changed yet.
         """
+        self._held.enter_context(reading(self._backup))
         record_choice(BACKUP, self._backup.id)
         record_choice(_AGE, self._planned_age)
         if self.mode is Mode.APPLY:
@@ -226,7 +240,7 @@ class Restore(Operation):
         return f"--before is {moment}"
 
     def _refuse_doubtful_last(self, parts: Set[str]) -> None:
-        """Raise ParameterError if one of `parts` failed its proof, lacks data, or may be saved half restored."""
+        """Raise ParameterError if one of `parts` failed its proof, lacks or has lost data, or may be half restored."""
         backup = self._backup
         differing = sorted(parts & refuted(backup))
         if BACKUP in self.choices.fixed:  # the other doubts were settled when it was chosen
@@ -247,6 +261,29 @@ class Restore(Operation):
             message = f"the last backup is {backup.id}, which was made after a restore was interrupted"
             hint = f"finish that restore with --backup {attempts[0].backup}, or take this one: --backup {backup.id}"
             refuse("backup", message, hint)
+        self._refuse_saved_loss(parts)
+
+    def _refuse_saved_loss(self, parts: Set[str]) -> None:
+        """Raise ParameterError if the backup was made after an unaccepted loss of a selected item."""
+        manifest, store = self._backup.manifest, self.arguments.store()
+        history = self.arguments.history(self.site)
+        volatile = self.site.backups.volatile if manifest.site == self.site.name else None
+        anyway = f"to take this one anyway, use --backup {manifest.id}"
+        try:
+            ledger = LossLedger.read(store, manifest.site, history, volatile)
+        except BackupError as error:
+            refuse("backup", f"it is unknown whether {manifest.id} has lost content: {error.message}", anyway)
+        filters = build_item_filters(store, manifest.site, self._selection)
+        for loss in ledger.list_losses_in(manifest):
+            if loss.part not in parts or not loss.concerns(filters.get(loss.part)):
+                continue
+            if copies := loss.find_copies(history):
+                message = f"the last backup is {manifest.id}, made after {loss.item} fell {loss.text}"
+                hint = (
+                    f"restore the copy from before with --backup {copies[-1].id}; {anyway}; "
+                    f"or accept the loss: {accepting_command(store.root, loss)}"
+                )
+                refuse("backup", message, hint)
 
     def _refuse_lacking_data(self) -> None:
         """Raise ParameterError if the last backup lacks a data directory that another backup has.

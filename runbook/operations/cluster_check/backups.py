@@ -22,6 +22,7 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.backup.standing import RestoreStanding
+from runbook.operations.cluster_check.store_space import report_space
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
@@ -64,6 +65,7 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
         cause = "a backup is dated in the future"
         finding = Finding("", cause, first(future, 3), hint, Severity.WARNING, id="backup.dated-in-future")
         yield replace(finding, items=tuple(future))
+    yield from report_space(store, readable)
     yield from _report_unfinished_restores(store, hosts.site.name)
     try:
         ledger = LossLedger.read(store, hosts.site.name, own, hosts.site.backups.volatile)

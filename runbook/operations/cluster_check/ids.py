@@ -36,6 +36,7 @@ OWN_IDS = (
     "backup.rebuild-unknown",
     "backup.rebuildable",
     "backup.restore-unfinished",
+    "backup.store-filling",
     "backup.store-lost",
     "backup.unreadable",
 )

@@ -115,7 +115,7 @@ def pruned(store: Store, *options: str) -> list[str]:
 def test_the_rules_of_a_site_leave_other_sites_alone(store: Store) -> None:
     others = [made(store, days, site="test-2", database=WHOLE) for days in (9, 8, 3)]
     own = [made(store, days, database=WHOLE) for days in (3, 2, 1)]
-    assert backup("prune", site_file(store, keep={"daily": 2}), "--yes").exit_code == 0
+    assert backup("prune", site_file(store, keep={"daily": 2, "within": "0d"}), "--yes").exit_code == 0
     assert store.ids() == sorted(item.id for item in [*others, *own[1:]])
     assert [item.faults() for item in others] == [{}] * 3  # one of them shared its file with the removed backup
 
@@ -133,7 +133,7 @@ def test_an_option_replaces_only_its_own_rule(store: Store) -> None:
     made(store, 1, database=WHOLE)
     file = site_file(store, keep={"daily": 7, "weekly": 4, "monthly": 12})
     data = json.loads(backup("prune", file, "--keep-daily", 2, "--keep-weekly", 0, "--dry-run", "--json").stdout)
-    assert data["rules"] == {"daily": 2, "monthly": 12}
+    assert data["rules"] == {"daily": 2, "monthly": 12, "within": "7d"}
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ from runbook.records import closing, notification, record
 from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.store import Store
-from runbook.store.policy import selected_times
+from runbook.store.policy import selected_times, with_default_period
 from runbook.workspace import installing, layout
 from runbook.workspace.timers import JOBS
 from tests.support import guide
@@ -119,18 +119,29 @@ def test_a_job_that_is_no_longer_possible_loses_its_units() -> None:
     assert "no timer for the prune: backups.keep has no rule" in output
 
 
+def test_a_login_that_may_need_the_agent_is_named() -> None:
+    state(ssh={})
+    output = init().output
+    assert (output.count("warning"), "a timer has no SSH agent" in output) == (1, True), output
+
+
 @pytest.mark.parametrize(
-    ("values", "warning"),
+    ("values", "message"),
     [
-        ({"notify": None}, "failures send no notification"),
-        ({"ssh": {}}, "a timer has no SSH agent"),
-        ({"ssh": {"key": "../key", "passphrase": "env:PHRASE"}}, "write file:PATH in place of env:PHRASE"),
+        ({"notify": None}, "nobody would hear of a failure"),
+        ({"ssh": {"key": "../key", "passphrase": "env:PHRASE"}}, "so it lacks env:PHRASE"),
+        ({"ssh": {"key": "../key", "passphrase": "file:absent"}}, "absent"),
     ],
 )
-def test_what_works_only_in_a_terminal_is_named(values: dict[str, object], warning: str) -> None:
+def test_timers_that_would_fail_or_stay_unheard_are_refused(values: dict[str, object], message: str) -> None:
     state(**values)
-    output = init().output
-    assert (output.count("warning"), warning in output) == (1, True), output
+    result = init()
+    assert (result.exit_code, message in result.output, units()) == (2, True, {}), result.output
+
+
+def test_notifications_can_be_declined() -> None:
+    state(notify="/bin/true")
+    assert init().exit_code == 0
 
 
 def test_sites_that_would_meet_at_the_lock_of_one_store_are_named() -> None:
@@ -176,7 +187,8 @@ def test_the_recommended_rules_keep_the_backup_before_an_accident() -> None:
     state(keep=KEEP)
     morning = datetime(2026, 11, 18, 4, 15).astimezone()
     times = {f"night {number}": morning + timedelta(days=number) for number in range(-20, 6)}
-    assert "night 0" in selected_times(times | {"by hand": morning.replace(hour=15)}, Site.load(SITE).backups.keep)
+    keep = with_default_period(Site.load(SITE).backups.keep)
+    assert "night 0" in selected_times(times | {"by hand": morning.replace(hour=15)}, keep)
 
 
 # their installation

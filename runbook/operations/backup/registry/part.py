@@ -93,7 +93,10 @@ class RegistryPart(RestorablePart):
         ]
         if gone := sorted(map(str, absent - used)):
             emit_note(Note.warning(f"in the previous backup, but no longer in the registry: {first(gone, 10)}"))
-        return _build_summary(saved, _key_by_item_name(failures) | dict(inventory.unlisted))
+        summary = _build_summary(saved, _key_by_item_name(failures) | dict(inventory.unlisted))
+        if needed := absent & used:  # `prune` keeps their last copies
+            summary["needed"] = sorted(f"image {name}" for name in needed)
+        return summary
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
         """Add to `writer` only the present images whose tags the plan gives to other images."""

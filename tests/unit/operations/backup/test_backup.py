@@ -56,6 +56,7 @@ from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.blobs import writing
 from runbook.store.ledger import LossLedger
 from runbook.store.proofs import proofs_of
+from runbook.store.readers import is_in_use
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import way_back
 
@@ -1066,6 +1067,34 @@ def prove(mode: str = "verify") -> None:
     chapter = ProveBackup.open("site.yml", mode, directory="backups", identities="key")
     chapter.prove()
     chapter.finish()
+
+
+@pytest.mark.parametrize("way", ["earlier", "anyway", "accepted", "other part"])
+def test_last_is_refused_after_a_loss_of_a_selected_item(cluster: dict[str, str], way: str) -> None:
+    InMemory.hooks["database.save"] = lambda: {"rows": {"shop.orders": 4000}}
+    good = back_up()
+    InMemory.hooks["database.save"] = lambda: {"rows": {"shop.orders": 100}}
+    cluster["database"] = "damaged rows"
+    damaged = back_up()
+    cluster |= LATER
+    for selection in ({}, {"tables": "shop.orders"}):
+        with pytest.raises(ParameterError, match=rf"(?s)from 4,000 rows to 100.*before with --backup {good.id}"):
+            restore(**selection)
+    assert cluster == LATER
+    if way == "accepted":
+        assert command("backup", "prune", store().root, "--accept-loss", "shop.orders").exit_code == 0
+    ways = {"earlier": {"backup": good.id}, "anyway": {"backup": damaged.id}, "other part": {"only": "apps"}}
+    restore(**ways.get(way, {}))
+    assert cluster["database"] == {"earlier": "saved rows", "other part": "later rows"}.get(way, "damaged rows")
+
+
+def test_a_restore_marks_its_backup_as_in_use_until_it_ends(cluster: dict[str, str]) -> None:
+    backup = back_up()
+    chapter = Restore.open("site.yml", "plan", directory="backups", identities="key")
+    assert is_in_use(backup)
+    chapter.restore()
+    chapter.finish()
+    assert not is_in_use(backup)
 
 
 def test_a_backup_whose_proof_failed_is_restored_only_by_name(cluster: dict[str, str]) -> None:
