@@ -449,7 +449,7 @@ class LockHeld(RunbookError):
 
 
 class LockUnavailable(RunbookError):
-    """The lock of a cluster cannot be taken although it is free: ZooKeeper refuses. The message has the ACL."""
+    """The lock of a cluster cannot be taken on any host, or the rollout that held it has ended."""
 
 
 def install_hint(requirement: str, *more: str) -> str:

@@ -22,7 +22,7 @@ _PACKAGES = {
     "runbook.rollout.kernels": (
         "engine execution fork_server forked_kernels jupyter_environment kernel kernel_app kernelspecs"
     ),
-    "runbook.rollout.locks": "ensemble_lock holder lock lock_files",
+    "runbook.rollout.locks": "holder lock lock_files",
     "runbook.rollout.resuming": "resuming=attempts interval left_out scope",
     "runbook.operations.backup.apps": "apps=part app_restore=restore service_ports",
     "runbook.operations.backup.data": "data=part data_directory=directory data_saving=saving data_summary=summary",

@@ -107,7 +107,7 @@ class PageChapter(Chapter, ABC):
     @contextmanager
     def _hold_site_lock(self) -> Iterator[None]:
         """Hold the lock of the cluster. Raises LockHeld while a rollout, a chapter or another page holds it."""
-        with SiteLock(self.site, Holder.here(self.directory.name), events.emit_note):
+        with SiteLock(self.site, Holder.here(self.directory.name)):
             yield
 
     def end(self) -> Summary | None:

@@ -7,32 +7,36 @@ the newest. Nothing here fails a rollout: if an anchor cannot be written or comp
 
 from __future__ import annotations
 
-import json
+import logging
 import re
 import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from kazoo.client import KazooClient
+import msgspec
 from kazoo.exceptions import BadVersionError, KazooException, NodeExistsError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
+from kazoo.security import CREATOR_ALL_ACL
 
 from runbook._util.wording import first, plural
 from runbook.errors import SecretError
 from runbook.records import index, record, verification
 from runbook.records.history import History
 from runbook.remote.modes import Mode, Status
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.routed_kazoo import KazooClient, connection_errors
 from runbook.remote.ssh.shell import quote
-from runbook.rollout.locks import ensemble_lock
-from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 
 KEPT = 100
 """The number of anchors that the znode keeps."""
 PATIENCE = 5.0
 """Seconds for writing to or reading from the system log of a host."""
+ANSWER = 3.0
+"""Seconds for a connection to ZooKeeper, and for each of its answers."""
 TAG = "runbook"
 """The tag of the lines in system logs."""
 _ZOOKEEPER = "ZooKeeper"
@@ -42,9 +46,17 @@ LOGGED = f"""\
   grep -o 'record [^ ]* sha256:[0-9a-f]*' | tail -n {KEPT}
 """
 
+logging.getLogger("kazoo").addHandler(logging.NullHandler())  # lost connections are reported as notes
 
-@dataclass(frozen=True)
-class Anchor:
+
+class UnreadableAnchors(Exception):
+    """The znode of the anchors was written by another program, or by a later release."""
+
+
+_FAILURES = (KazooException, KazooTimeoutError, SecretError, UnreadableAnchors)
+
+
+class Anchor(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The hash of a closed record. `directory` is its path on `machine`; both are empty in a system log."""
 
     record: str
@@ -59,18 +71,18 @@ class Anchor:
         return cls(record.name_of(directory), digest, socket.gethostname(), str(directory.absolute()))
 
 
-def publish(site: Site, lock: SiteLock | None, directory: Path, history: History, note: Callable[[str], None]) -> None:
+def publish(site: Site, directory: Path, history: History, note: Callable[[str], None]) -> None:
     """Write the hash of a closed record to ZooKeeper and to the system logs of the changed hosts.
 
-    `lock` is the lock of the cluster, whose session is used if it is open. `note` is called with what went wrong.
+    `note` is called with what went wrong.
     """
     anchor, changed = Anchor.of(directory), _list_changed_hosts(history)
     try:
-        with _provide_session(site, lock) as client:
+        with _open_session(site) as client:
             if client is not None:
                 _add_anchor(client, _build_znode_path(site), anchor)
-    except (KazooException, KazooTimeoutError, SecretError) as error:
-        note(f"{directory.name}: could not write its hash to ZooKeeper: {type(error).__name__} {error}".rstrip())
+    except _FAILURES as error:
+        note(f"{directory.name}: could not write its hash to ZooKeeper: {_describe_failure(error)}")
     if changed and (problems := log(site, changed, anchor)):
         hosts = list(problems)
         example = f"on {hosts[0]}: " if len(hosts) > 1 else ""
@@ -141,13 +153,13 @@ def _read_anchors_by_place(site: Site, everywhere: bool) -> dict[str, list[Ancho
     """Return the anchors in ZooKeeper and, with `everywhere`, in each system log; or why a place is unreadable."""
     places: dict[str, list[Anchor] | str] = {}
     try:
-        with _provide_session(site, None) as client:
+        with _open_session(site) as client:
             if client is not None:
                 places[_ZOOKEEPER] = _read_anchors(client, _build_znode_path(site))[0]
             elif everywhere:
                 places[_ZOOKEEPER] = "no member accepts connections"
-    except (KazooException, KazooTimeoutError, SecretError) as error:
-        places[_ZOOKEEPER] = f"{type(error).__name__} {error}".rstrip()
+    except _FAILURES as error:
+        places[_ZOOKEEPER] = _describe_failure(error)
     if everywhere:
         places |= {f"the system log of {host}": answer for host, answer in logged(site).items()}
     return places
@@ -190,36 +202,52 @@ def _was_here(anchor: Anchor, outputs: Path) -> bool:
 
 
 def _build_znode_path(site: Site) -> str:
-    return ensemble_lock.znode(site, f"records/{site.name}")
+    return f"{(site.zookeeper.lock_path or '').rstrip('/')}/records/{site.name}"
+
+
+def _describe_failure(error: Exception) -> str:
+    if isinstance(error, UnreadableAnchors):
+        return str(error)
+    return f"{type(error).__name__} {error}".rstrip()
 
 
 @contextmanager
-def _provide_session(site: Site, lock: SiteLock | None) -> Iterator[KazooClient | None]:
-    """Yield the client of the held lock, or else a temporary client; None if no ensemble is available."""
-    if lock is not None and lock.is_held():
-        yield lock.ensemble.client
-    elif site.zookeeper.lock_path is None or not (listening := ensemble_lock.list_listening(site)):
+def _open_session(site: Site) -> Iterator[KazooClient | None]:
+    """Yield a started client with the site's credentials; None if anchors are turned off, or no member listens."""
+    if site.zookeeper.lock_path is None or not site.zookeeper_hosts:
         yield None
-    else:
-        client = ensemble_lock.new_client(site, ensemble_lock.SESSION, first=listening)
-        try:
-            client.start(ensemble_lock.PATIENCE)
-            yield client
-        finally:
-            client.stop()
-            client.close()
+        return
+    routes.use(site)
+    listening = [member for member, error in connection_errors(site.zookeeper_hosts, ANSWER).items() if error is None]
+    if not listening:
+        yield None
+        return
+    options: dict[str, Any] = {}
+    if (digest := site.zookeeper.lock_digest) is not None:
+        options = {"auth_data": [("digest", digest.resolve().reveal())], "default_acl": CREATOR_ALL_ACL}
+    client = KazooClient(site.zookeeper_hosts, first=listening, **options)
+    try:
+        client.start(ANSWER)
+        yield client
+    finally:
+        client.stop()
+        client.close()
 
 
 def _read_anchors(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
-    """Return a znode's anchors, oldest first (none if unreadable), and its version (-1 if it does not exist)."""
+    """Return a znode's anchors, oldest first, and its version (-1 if it does not exist). Raises UnreadableAnchors."""
     try:
-        data, status = client.get_async(path).get(timeout=ensemble_lock.PATIENCE)
+        data, status = client.get_async(path).get(timeout=ANSWER)
     except NoNodeError:
         return [], -1
-    try:
-        return [Anchor(**fields) for fields in json.loads(data)], status.version
-    except (TypeError, ValueError):  # written by another program, or by a later version
+    if not data:  # created by hand, with an ACL
         return [], status.version
+    try:
+        return msgspec.json.decode(data, type=list[Anchor]), status.version
+    except msgspec.MsgspecError as error:
+        raise UnreadableAnchors(
+            f"{path} cannot be read ({error}), and is left as it is; update the runbook, or save and delete that znode"
+        ) from error
 
 
 def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
@@ -227,13 +255,13 @@ def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
     for _ in range(3):  # sites of the same name may share an ensemble
         anchors, version = _read_anchors(client, path)
         kept = [other for other in anchors if other.record != anchor.record]
-        data = json.dumps([asdict(entry) for entry in [*kept, anchor][-KEPT:]]).encode()
+        data = msgspec.json.encode([*kept, anchor][-KEPT:])
         try:
             if version < 0:
                 created = client.create_async(path, data, acl=client.default_acl, makepath=True)
-                created.get(timeout=ensemble_lock.PATIENCE)
+                created.get(timeout=ANSWER)
             else:
-                client.set_async(path, data, version).get(timeout=ensemble_lock.PATIENCE)
+                client.set_async(path, data, version).get(timeout=ANSWER)
             return
         except (BadVersionError, NodeExistsError):
             continue

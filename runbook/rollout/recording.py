@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Self
@@ -40,7 +39,6 @@ class Recording:
         self.history = History()  # set when the record is closed
         self.journal = record.journal_of(directory)
         self._owned = owned
-        self._renewed_at = time.monotonic()
         self._taking_over = threading.Lock()
 
     @classmethod
@@ -86,7 +84,7 @@ class Recording:
 
         lock, begun = None, False
         if mode is Mode.APPLY and takes_lock and not is_inherited(site):
-            lock = SiteLock(site, Holder.here(name, chapter), note)
+            lock = SiteLock(site, Holder.here(name, chapter))
             lock.take()
         elif mode is not Mode.APPLY and not continued and (holder := holder_of(site)):
             note(Note.warning(f"{holder} is applying: the state shown here may be outdated"))
@@ -111,8 +109,6 @@ class Recording:
             if lock is not None:
                 lock.release()
             raise
-        if lock is not None:
-            lock.note = recording.note
         return recording
 
     def note(self, text: str) -> None:
@@ -127,12 +123,6 @@ class Recording:
             if site.name == self._site.name:
                 self._site = site
 
-    def renew_lock(self, interval: float = 0.0) -> None:
-        """Take the lock in ZooKeeper if it was lost or could not be taken, at most once per `interval` seconds."""
-        if self.lock is not None and time.monotonic() - self._renewed_at >= interval:
-            self._renewed_at = time.monotonic()
-            self.lock.renew()
-
     def take_over_lock(self) -> None:
         """Take the lock if this kernel has inherited it from a rollout that has ended. Any thread may call this.
 
@@ -140,19 +130,19 @@ class Recording:
         """
         with self._taking_over:
             if self.lock is None and self._mode is Mode.APPLY and not is_inherited(self._site):
-                lock = SiteLock(self._site, Holder.here(record.name_of(self.directory)), self.note)
-                lock.take()
+                lock = SiteLock(self._site, Holder.here(record.name_of(self.directory)))
+                lock.take(takes_over=True)
                 self.lock = lock
 
-    def check_lock(self) -> None:
-        """Raise LockHeld or LockUnavailable unless a change may be made now. A lost lock is taken again first.
+    def check_lock(self, host: str = "") -> None:
+        """Raise LockHeld or LockUnavailable unless `host`, or a service, may be changed now.
 
         In the kernel of a rollout, that rollout is asked.
         """
         if self.lock is not None:
-            self.lock.check()
+            self.lock.check(host)
         elif not self._owned and (supervisor := Supervisor.of_environment()):
-            supervisor.check_lock()
+            supervisor.check_lock(host)
 
     def close(self, chapter: str | None = None) -> None:
         """Close the journal, and release the lock. If the record began here, also close it, publish anchors, notify.
@@ -164,7 +154,7 @@ class Recording:
             if self._owned:
                 self.history = closing.close(self.directory, self._terminal)
                 if self.history.mode is Mode.APPLY:
-                    anchors.publish(self._site, self.lock, self.directory, self.history, self._terminal)
+                    anchors.publish(self._site, self.directory, self.history, self._terminal)
         finally:
             self.journal.close()
             if self.lock is not None:

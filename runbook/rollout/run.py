@@ -244,7 +244,7 @@ class _Rollout:
                 self.lanes.wait(for_all=notebook not in self.beside)
                 self.stop.raise_if_requested()
                 if position:
-                    self.recording.renew_lock()
+                    self.recording.check_lock()
                 channel.send({"event": "progress", "host": notebook.number, "step": f"starting {notebook.name}"})
                 kernel = next_kernel or next(kernels)
                 kernel.wait()

@@ -116,9 +116,9 @@ class Supervisor:
         """Return the choices that are fixed for that chapter. Unlike the terms, they are needed before it begins."""
         return self._send_request(Choices, "choices", chapter)
 
-    def check_lock(self) -> None:
+    def check_lock(self, host: str = "") -> None:
         """Raise LockHeld or LockUnavailable if the rollout lost the lock of the cluster and cannot take it again."""
-        self._send_request(object, "lock")
+        self._send_request(object, "lock", host)
 
     def is_stopping(self) -> bool:
         """Return whether a signal has asked the rollout to begin nothing more."""
@@ -181,7 +181,7 @@ class _Server(socketserver.ThreadingUnixStreamServer):
 @contextlib.contextmanager
 def supervising(
     terms: Callable[[str], Terms],
-    check_lock: Callable[[], None],
+    check_lock: Callable[[str], None],
     terminal: Terminal | None,
     choices: Callable[[str], Choices] = lambda chapter: Choices(),
     facts: FactStore[str, str] | None = None,

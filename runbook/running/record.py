@@ -24,8 +24,6 @@ from runbook.running.kept_notebook import KeptNotebook
 from runbook.running.protocol import Runnable
 from runbook.site.effects import partly_without_effect
 
-RENEWAL = 30.0
-"""Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
 UNSAFE_LAUNCHER = (
     "the program that started this kernel does not wait for a rollback: if it is stopped during a restart, the daemon "
     "may stay down. `runbook apply` and `runbook open` wait"
@@ -144,18 +142,14 @@ class ChapterRecord:
         """Send an event to the rollout's display alone."""
         self._channel.send(event)
 
-    def renew_lock(self) -> None:
-        """Take the lock in ZooKeeper, if that has not been possible so far."""
-        self._recording.renew_lock(RENEWAL)
-
     def take_over_lock(self) -> None:
         """Take the lock of a rollout that was killed, so that a rollback can end. Raises LockHeld, LockUnavailable."""
         if self._chapter.takes_lock:
             self._recording.take_over_lock()
 
-    def check_lock(self) -> None:
-        """Raise LockHeld if another apply has taken the lock."""
-        self._recording.check_lock()
+    def check_lock(self, host: str) -> None:
+        """Raise LockHeld if another apply has taken the lock. `host` names the host or service to be changed."""
+        self._recording.check_lock(host)
 
     def write_end(self, outcome: Outcome, **more: object) -> None:
         """Record the chapter's outcome, with those of the further fields that are not None."""

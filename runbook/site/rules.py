@@ -299,7 +299,7 @@ def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> It
     for place in file.omitted:
         match place:
             case ("zookeeper", "lock_path"):
-                hint = "write a path, or null to disable the lock"
+                hint = "write a path, or null to keep no anchors in ZooKeeper"
             case ("hosts", _, "ssh", str(name)) if getattr(site.ssh, name, None) is not None:
                 hint = f"write a value, or null if this host must not use ssh.{name}"
             case _ if any(place[:length] in sections for length in range(len(place))):

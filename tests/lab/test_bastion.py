@@ -20,13 +20,11 @@ from runbook.pages.board.connections import sources_of
 from runbook.remote.presence import Presence, listening
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.port_forward import forward_command
-from runbook.rollout.locks import ensemble_lock
-from runbook.rollout.locks.holder import Holder
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site
 from tests.support.lab.asking import Ask
-from tests.support.lab.bastion import dropped, firewalled
+from tests.support.lab.bastion import firewalled
 from tests.support.lab.chapters import NOTEBOOKS, Journal, Operate, changed
 from tests.support.paths import CHECKOUT
 
@@ -123,26 +121,3 @@ def test_refusals_of_the_real_sshd_are_told_apart(
         with pytest.raises(ForwardingForbidden, match="node2 forbids forwarding"):
             four_letter_word(address, port, "srvr")
         assert len(Ensemble.ask(site).unknown) == len(lab.nodes)
-
-
-@pytest.mark.long(part="readings")
-@pytest.mark.parametrize("asked", [True, False])
-def test_lock_survives_the_loss_of_the_host_that_carries_it(
-    lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked: bool
-) -> None:
-    monkeypatch.setattr(ensemble_lock, "SESSION", 30.0)  # leaves a busy machine 10 s to reach another member
-    site = Site.load(changed(site_file, tmp_path, ssh={"tunnel": "always"}))
-    lock = ensemble_lock.EnsembleLock(site, Holder.here("record"), print)
-    try:
-        assert lock.take() is None
-        assert lock.client is not None
-        session, (first, _) = lock.client.client_id, lock.client.hosts[0]
-        (node,) = (node for node in lab.nodes if node.address == first)
-        states: list[str] = []
-        lock.client.add_listener(states.append)
-        with dropped(ask, node, "-p tcp --dport 22"):
-            assert asked or poll(lambda: "CONNECTED" in states, seconds=PATIENCE)
-            assert poll(lock.is_held, seconds=PATIENCE)
-            assert (lock.client.client_id, states) == (session, ["SUSPENDED", "CONNECTED"])
-    finally:
-        lock.release()

@@ -1,29 +1,27 @@
-"""Sites behind a bastion: tunnels that fail, the operator's own network, and the decision to apply without the lock.
+"""Sites behind a bastion: tunnels that fail, the operator's own network, and a rival for the lock.
 
-The product's routes and `EnsembleLock.take` run. The model replaces the SSH servers and the session of the lock.
+The product's routes and `ClusterLock.take` run. The model replaces the SSH servers and the lock of each host.
 """
 
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from kazoo.handlers.threading import KazooTimeoutError
 
-from runbook.errors import ForwardingForbidden, TunnelFailed
+from runbook.errors import ForwardingForbidden, HostUnreachable, LockHeld, TunnelFailed
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.tunnel import Tunnel
-from runbook.rollout.locks import ensemble_lock
+from runbook.rollout.locks.cluster_lock import ClusterLock
 from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.host_lock import HostHeld, HostLock
 from runbook.rollout.recording import Recording
 from runbook.services.common.http.client import Answer, Endpoint
 from runbook.site import Site
 
-from . import network
 from .invariants import require
 from .moves import FORWARDING
 from .seams import World
@@ -43,16 +41,23 @@ def _forward(tunnel: Tunnel, address: str, port: int, timeout: float) -> socket.
     return socket.create_connection((address, port), timeout)
 
 
-def _open_session(lock: ensemble_lock.EnsembleLock, listening: Collection[str], seconds: float) -> None:
-    if not network.opens_session(World.process.cluster, ",".join(listening)):
-        raise KazooTimeoutError
-
-
 def _take_lock(site: Site) -> None:
-    reason = ensemble_lock.EnsembleLock(site, Holder("operator", "record", 1, "then"), print).take()
-    # An unreachable minority of the listed members looks like hosts that are down at a first rollout.
-    is_down = len(World.process.cluster.serving()) <= len(site.having("zookeeper")) // 2
-    require(reason is None or is_down, "lock", f"ZooKeeper serves, and the apply begins without the lock: {reason}")
+    """Take the lock against a run on another machine, which reaches only the last of the hosts that this one does."""
+    hosts = World.process.cluster.hosts
+    reached = [host.name for host in site.hosts if not (hosts[host.name].lost or hosts[host.name].firewalled)]
+
+    def take(lock: HostLock, is_patient: bool) -> None:
+        if lock.name not in reached:
+            raise HostUnreachable(f"{lock.name}: no answer")
+        if lock.name == reached[-1]:
+            raise HostHeld(None)
+
+    lock = ClusterLock(site, Holder("operator", "record", 1, "then"))
+    with pytest.MonkeyPatch.context() as patch, suppress(LockHeld):
+        patch.setattr(HostLock, "take", take)
+        lock.take()
+        lock.release()
+        require(False, "lock", f"the apply begins although another holds {reached[-1:]}")
 
 
 def install(patch: pytest.MonkeyPatch) -> None:
@@ -79,7 +84,6 @@ def install(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Tunnel, "open", _forward)
     patch.setattr(Endpoint, "request", routed)
     patch.setattr(Recording, "open", locked)
-    patch.setattr(ensemble_lock.EnsembleLock, "_connect_and_lock", _open_session)
 
 
 # former defects
@@ -97,5 +101,6 @@ def falls_back(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(routes, "_connect_through_ssh", any_route)
 
 
-def out_of_reach_is_down(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(ensemble_lock, "_find_possible_servers", lambda site, errors, answers: [])
+def locks_one_host(patch: pytest.MonkeyPatch) -> None:
+    lock_hosts = ClusterLock._lock_hosts
+    patch.setattr(ClusterLock, "_lock_hosts", lambda lock, names, **options: lock_hosts(lock, [*names][:1], **options))

@@ -158,7 +158,7 @@ DEFECTS = {
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling", 135),
     "a slave is upgraded before the masters": Defect(_no_order, "23", "order", 1),
     "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route", 3),
-    "an ensemble out of reach counts as down": Defect(bastion.out_of_reach_is_down, "routes", "lock", 2),
+    "only the first host is locked": Defect(bastion.locks_one_host, "routes", "lock", 2),
     "a value that stops a daemon stays": Defect(bad_values.nothing_is_taken_back, "bad", "rollback", 1),
     "other hosts keep that value": Defect(bad_values.other_hosts_keep_the_value, "bad", "rollback", 2),
     "a kill loses the way back": Defect(bad_values.a_kill_loses_the_way_back, "bad", "rollback", 2),

@@ -34,7 +34,6 @@ from .invariants import check_overrides
 from .model import (
     PACKAGE,
     SLAVE,
-    ZOOKEEPER,
     Cluster,
     Host,
 )
@@ -108,10 +107,6 @@ def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
 
 def answer(cluster: Cluster, host: Host, script: str) -> str:
     """Return the output of a read-only script."""
-    if "printf srvr" in script:
-        if host.name in cluster.serving():
-            return f"srvr=Mode: {'leader' if host.name == cluster.zookeeper_leader else 'follower'}\n"
-        return "srvr=This ZooKeeper instance is not currently serving requests\n" * (ZOOKEEPER in host.processes)
     if script == ":":
         return ""
     raise NotModelled(f"the script\n{script}")

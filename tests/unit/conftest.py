@@ -18,6 +18,7 @@ from runbook.records import record
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
 from runbook.rollout import anchors
+from runbook.rollout.locks.cluster_lock import ClusterLock
 from runbook.secrets import redaction
 from runbook.services.common.daemon import addresses
 from runbook.services.common.machines import is_relative
@@ -61,6 +62,21 @@ def no_ssh_to_foreign_addresses(monkeypatch: pytest.MonkeyPatch) -> Iterator[Non
     monkeypatch.setattr(paramiko.SSHClient, "connect", guarded(paramiko.SSHClient.connect, refused))
     yield
     assert not refused, f"the test opened SSH to {', '.join(sorted(set(refused)))}"
+
+
+@pytest.fixture(autouse=True)
+def no_lock_on_made_up_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lock a site's hosts only if they are servers of the test. For any other, the lock files of this machine do."""
+
+    def on_own_servers(method: Callable[..., None]) -> Callable[..., None]:
+        def call(lock: ClusterLock, *arguments: object, **options: object) -> None:
+            if all(host.address.startswith("127.") and host.ssh.port != 22 for host in lock._site.hosts):
+                method(lock, *arguments, **options)
+
+        return call
+
+    for name in ("take", "check"):
+        monkeypatch.setattr(ClusterLock, name, on_own_servers(getattr(ClusterLock, name)))
 
 
 @pytest.fixture(autouse=True)

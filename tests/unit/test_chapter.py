@@ -35,7 +35,7 @@ from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
 from runbook.site.arguments import OperationArguments
-from tests.support.running.notebook_runs import NO_LOCK, SITE
+from tests.support.running.notebook_runs import SITE
 
 
 class Chapter(chapter.Chapter):
@@ -273,9 +273,9 @@ def test_chapter_without_a_rollout_leaves_a_closed_record(
     assert opened.directory.parent == tmp_path / "outputs"
     assert verify(opened.directory).verdict == "intact"
     content = recorded(opened.directory)
-    assert (content["outcome"], content["changed"], content["notes"]) == ("changed", 2, [NO_LOCK])
+    assert (content["outcome"], content["changed"], content["notes"]) == ("changed", 2, [])
     shown = capsys.readouterr()
-    assert (shown.out, shown.err) == (f"record: {opened.directory}\n", f"⚠ {NO_LOCK}\n")
+    assert (shown.out, shown.err) == (f"record: {opened.directory}\n", "")
 
 
 @pytest.mark.parametrize(

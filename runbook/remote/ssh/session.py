@@ -130,12 +130,13 @@ class SshSession:
 
     # the connection
 
-    def connect(self, deadline: float | None = None, *, patience: float | None = None) -> None:
+    def connect(self, deadline: float | None = None, *, patience: float | None = None, retries: bool = True) -> None:
         """Open the connection unless it is already open. Raises HostUnreachable or one of its subclasses.
 
         The host must answer within `patience` seconds and before `deadline`, a value of `time.monotonic()`, or else
         within its ConnectTimeout. The authentication has a time limit of its own (`time_limits.py`).
         A host that has stayed silent earlier in this command fails at once, until it answers again (`silence.py`).
+        Without `retries`, the first failure is final.
         """
         patience = patience or CONNECT_TIMEOUT
         if deadline is not None:
@@ -148,7 +149,7 @@ class SshSession:
             if self._is_connected:
                 return
             try:
-                self._connection = self._open_unless_silent(limit)
+                self._connection = self._open_unless_silent(limit, retries)
             except HostUnreachable as error:
                 error.blaming(self.name)
                 raise
@@ -173,7 +174,7 @@ class SshSession:
             return not error.is_of_gateway and silence.is_remembered(str(self.login))
         return False
 
-    def _open_unless_silent(self, limit: float) -> fabric.Connection:
+    def _open_unless_silent(self, limit: float, retries: bool) -> fabric.Connection:
         """Log in by the time `limit`, and return the new connection. Raises HostUnreachable.
 
         A host that is known to be silent fails at once. A new silence is stored in a file, and a background thread
@@ -184,7 +185,7 @@ class SshSession:
             raise known.as_error()
         began = time.monotonic()
         try:
-            return self._open_with_retries(limit)
+            return self._open_with_retries(limit) if retries else self._log_in_once(_seconds_until(limit))
         except HostUnreachable as error:
             if is_silence(error) and time.monotonic() - began >= SILENT_AFTER:
                 address = self.login.advertised or self.login.address

@@ -10,6 +10,9 @@ from runbook.errors import LockHeld
 from runbook.records import journal
 from runbook.records.process import ProcessIdentity, machine, start_time
 
+HOST_FILE = "/run/runbook/cluster.lock"
+"""The lock on a host. While it is held, it has the id of the shell that holds it, a blank, and `Holder.data`."""
+
 
 @dataclass(frozen=True)
 class Holder:

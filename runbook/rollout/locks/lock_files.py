@@ -15,7 +15,6 @@ from pathlib import Path
 
 import filelock
 
-from runbook._released.locks import SiteNameLock
 from runbook._util.concurrency import poll, run_concurrently
 from runbook._util.paths import NotLocal, local_path
 from runbook.errors import LockHeld, LockUnavailable, RecordError
@@ -36,7 +35,6 @@ class LockFiles:
         self._holder = holder
         paths = lock_files(site)
         self.directory = paths[0].parent
-        self._by_name = SiteNameLock(self.directory.parent, site.name)
         self._files = [
             # Another thread may release the locks. A soft lock (a file that exists) would outlast a killed holder.
             filelock.FileLock(path, timeout=0, mode=0o666, thread_local=False, fallback_to_soft=False)
@@ -63,19 +61,9 @@ class LockFiles:
             with path.open("r+", encoding="utf-8") as opened:
                 opened.write(self._holder.data())
                 opened.truncate()
-        path = self._by_name.path
-        try:
-            self._by_name.take()
-        except BlockingIOError as held:
-            raise lock_held(self._site.name, read_holder(path), f"lock file {path}") from held
-        except OSError as error:
-            raise RecordError(
-                f"{path}: cannot lock the file: {error.strerror}", "remove the file if no rollout is running"
-            ) from error
 
     def release(self) -> None:
         """Empty and unlock the files that this object has locked. A second call does nothing."""
-        self._by_name.release()
         for file in reversed(self._files):
             if file.is_locked:
                 with contextlib.suppress(FileNotFoundError):  # removed meanwhile: it no longer locks anything

@@ -24,6 +24,7 @@ from runbook.facts.replies import HttpReply
 from runbook.facts.system import Uname
 from runbook.findings import Finding
 from runbook.remote.engine import host_note
+from runbook.rollout.locks.holder import HOST_FILE
 from runbook.services.common.machines import is_numeric
 from runbook.services.docker.rules.network import bridge_faults, has_nat, lost_chains
 from runbook.services.docker.rules.storage import pool
@@ -101,7 +102,7 @@ def _list_cheap_facts(site: Site, name: str) -> Iterator[AnyFact]:
     """Yield the facts that are read from the host `name` in one batch."""
     yield from (Uname(), Processes(), CommandLines(), DockerInfo(), Disk("/"))
     yield from map(FileText, (*_FILES, zoo_cfg_path(site), _build_ca_path(site)))
-    yield host_note.fact()  # for `Vitals`; it costs nothing beside the other files
+    yield from (host_note.fact(), FileText(HOST_FILE))  # for `status`; they cost nothing beside the other files
     yield from map(PathStatus, _list_data_directories(site, name))
     yield from _list_http_requests(site, name)
     if "docker" in site.host(name).roles:

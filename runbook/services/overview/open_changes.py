@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
+from runbook.facts.files import text_of
+from runbook.facts.processes import Processes
 from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import HostUndo
 from runbook.remote.engine.reconciling import Observation, read_observation, reconcile
 from runbook.remote.engine.restartable import Restartable, as_daemon
-from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.holder import HOST_FILE, Holder
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.services.overview.parts import WELL, PartStatus
 from runbook.site import HostParameters, Site
 
-_TIMEOUT = 2.0
-"""Seconds to wait for a session with ZooKeeper."""
 _ROWS = {
     "service zookeeper": "ZooKeeper",
     "service mesos-master": "masters",
@@ -69,27 +70,13 @@ def _list_daemons(site: Site, host: HostParameters) -> Iterator[Restartable]:
     return filter(None, map(as_daemon, steps))
 
 
-def find_running_apply(site: Site, members: Mapping[str, str]) -> Holder | None:
-    """Return who holds the lock of the cluster; None if no one does, or if ZooKeeper cannot tell.
-
-    The lock files show an apply on this machine. For any other, one of the `members` of ZooKeeper must serve; they
-    are given with their states.
-    """
+def find_running_apply(site: Site, hosts: Iterable[HostFacts]) -> Holder | None:
+    """Return who holds the lock of the cluster, as this machine or one of the hosts shows; None if no one does."""
     if holder := holder_of(site):
         return holder
-    serving = [name for name, state in members.items() if state in WELL]
-    if not serving or site.zookeeper.lock_path is None:
-        return None
-    from runbook.rollout.locks.ensemble_lock import NODE, znode  # these import kazoo
-    from runbook.services.common.zookeeper_session import read_children, session
-
-    addresses = ",".join(f"{site.host(name).address}:{site.zookeeper.client_port}" for name in serving)
-    try:
-        digests = [site.zookeeper.lock_digest.resolve()] if site.zookeeper.lock_digest else []
-        with session(addresses, _TIMEOUT, digests=digests) as client:
-            contenders = read_children(client, znode(site, NODE))
-    except RunbookError:
-        return None
-    names = sorted(contenders, key=lambda name: name.rpartition("__")[2])  # by kazoo's sequence number
-    holders = (Holder.of(contenders[name].decode(errors="replace")) for name in names)
-    return next((holder for holder in holders if holder and holder.running is not False), None)
+    for host in hosts:
+        with suppress(RunbookError):  # the row of the hosts names one that cannot be read
+            shell, _, name = (text_of(host, HOST_FILE) or "").partition(" ")
+            if shell.isdecimal() and int(shell) in host.need(Processes()).processes:
+                return Holder.of(name)
+    return None

@@ -129,8 +129,8 @@ def _read_status(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
         reading = pool.submit(Vitals.ask, cluster)
         answers = run_concurrently(parts_of, [*asks, ask_mysql])
         rows = [part for parts in answers for part in parts]
-        holder = find_running_apply(site, next((row.members for row in rows if row.part == "ZooKeeper"), {}))
         vitals = reading.result()
+    holder = find_running_apply(site, map(cluster.host, vitals.read))
     parts = vitals.added_to(rows, holder.record if holder else None)
     no_host_read = bool(vitals.failed) and not vitals.read
     return ClusterStatus(

@@ -302,6 +302,7 @@ class SshServer:
         environment = {
             "HOME": str(self.home),
             "PATH": f"{self.home}/bin:{os.environ['PATH']}",
+            "RUNBOOK_HOST_ROOT": f"{self.home}.root",
             "SSH_CONNECTION": f"{peer[0]} {peer[1]} {self.address} {self.port}",
         }
         if self.faults.noise:

@@ -47,7 +47,6 @@ from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
 from runbook.operations.move_registry.steps import retired_container
-from runbook.remote import serving
 from runbook.remote.engine import host_note
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import script_of
@@ -70,6 +69,8 @@ from runbook.remote.ssh.streams import KEEP_INPUT, TAKE_INPUT, with_input
 from runbook.remote.ssh.sudo import SUDO_TEXT
 from runbook.remote.ssh.uploads import placing
 from runbook.rollout import anchors
+from runbook.rollout.locks import host_lock
+from runbook.rollout.locks.holder import Holder
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.containers import DaemonContainer
@@ -434,7 +435,6 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
         "remote.hosts.Hosts.run_own": lambda: ":",
         "remote.hosts.Hosts.run_recorded": lambda: ":",
-        "remote.serving.ask.ask_one": lambda: f"config=/c data=/d\n{serving.script('127.0.0.1', 9)}{serving._IS_NEW}",
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
         "services.common.drills.RememberedDrill._run_on_managed_hosts": ask(
@@ -595,6 +595,7 @@ def collected() -> dict[str, str]:
         image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)
         made["probe of an archive with two tags"] = question(image.probe())
     made["sudo"] = SUDO_TEXT
+    made["lock of the cluster"] = host_lock.build_script(Holder("ann@desk", "record", 1, "then"), MARKER)
     made |= _streamed_data(site()) | _of_rollback(site()) | dict(_of_software())
     made |= {f"fact {kind.__name__}": kind.script for kind in kinds(Fact)}
     made["time limit of a fact"] = script_of(FactBatch((ReaderId(),)))

@@ -25,10 +25,6 @@ from tests.support.paths import CHECKOUT
 
 FIXTURES = CHECKOUT / "tests" / "unit" / "notebooks"
 SITE = FIXTURES / "site.yml"
-NO_LOCK = (
-    "no lock in ZooKeeper: no member of 127.0.0.1:9 accepts connections; rollouts on other machines are not locked out"
-)
-"""The note of each apply on this site, whose ensemble refuses connections."""
 OPEN = "import practice\n\nchapter = practice.Chapter.open(site_file, mode, yes)"
 CELLS = {
     "nothing_to_do": ("chapter.nothing_to_do()", "chapter.finish()"),

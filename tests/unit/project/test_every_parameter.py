@@ -37,7 +37,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.login import Login
-from runbook.rollout.locks import ensemble_lock
+from runbook.rollout import anchors
 from runbook.secrets import Secret
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.drills import why_off
@@ -184,10 +184,10 @@ def log_files(site: Site) -> object:
 
 
 @of_site
-def lock(site: Site) -> object:
-    with patch.object(ensemble_lock, "KazooClient") as client:
-        ensemble_lock.new_client(site, 10)
-    return client.call_args, ensemble_lock.znode(site, "lock")
+def anchored(site: Site) -> object:
+    listening = patch.object(anchors, "connection_errors", return_value={"member:2181": None})
+    with listening, patch.object(anchors, "KazooClient") as client, anchors._open_session(site):
+        return client.call_args, anchors._build_znode_path(site)
 
 
 @of_site
@@ -359,8 +359,8 @@ CASES: dict[str, Case] = {
     "zookeeper.allowed_settings": Case(["forceSync"], foreign_settings),
     "zookeeper.version": Case("3.8.4", versions),
     "zookeeper.allow_even": Case(True, loading, TWO_HOSTS),
-    "zookeeper.lock_path": Case("/locks", lock),
-    "zookeeper.lock_digest": Case(FIRST, lock),
+    "zookeeper.lock_path": Case("/locks", anchored),
+    "zookeeper.lock_digest": Case(FIRST, anchored),
     "zookeeper.check_path": Case("/checks", written_znode),
     **of_steps("mesos", package="other", version="1.0.4-1", zk_path="/other", cluster="other", zk_digest=FIRST),
     "mesos.packaging": Case("apache"),

@@ -17,12 +17,10 @@ import pytest
 
 import runbook
 from runbook._util.concurrency import poll
-from runbook.errors import EndpointUnreachable, ForwardingForbidden, LockUnavailable, TunnelFailed
+from runbook.errors import EndpointUnreachable, ForwardingForbidden, TunnelFailed
 from runbook.remote.presence import Presence, listening, presence_of
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.routed_kazoo import KazooClient
-from runbook.rollout.locks.ensemble_lock import EnsembleLock, accepts_connections
-from runbook.rollout.locks.holder import Holder
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.http.client import Endpoint, Timeouts
@@ -139,7 +137,7 @@ def test_parameter_chooses_the_route(
     assert routes.route_note(NODE1) == (" (through SSH)" if tunnelled else "")
 
 
-@pytest.mark.parametrize("ask", [ClusterStatus.ask, Ensemble.ask, accepts_connections])
+@pytest.mark.parametrize("ask", [ClusterStatus.ask, Ensemble.ask])
 def test_site_brings_its_routes_along(
     fleet: Fleet, closed: int, direct: list[Any], ask: Callable[[Site], object]
 ) -> None:
@@ -327,16 +325,6 @@ def test_forbidden_tunnel_is_never_replaced_by_a_direct_connection(
         CLIENTS[client](closed)
     assert "ssh.tunnel: never" in str(raised.value.hint)
     assert (listening(NODE1, closed, PATIENT), direct) == (Presence.UNKNOWN, [])
-
-
-def test_no_apply_without_the_lock_because_forwarding_is_forbidden(
-    fleet: Fleet, closed: int, direct: list[Any]
-) -> None:
-    forbid(fleet, closed)
-    lock = EnsembleLock(behind(fleet, port=closed), Holder.here("record"), print)
-    with pytest.raises(LockUnavailable, match="forbids forwarding"):
-        lock.take()
-    assert not direct
 
 
 # one function

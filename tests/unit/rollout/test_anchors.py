@@ -14,7 +14,6 @@ from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, N
 from runbook.records import closing, record
 from runbook.remote.modes import Mode
 from runbook.rollout import anchors
-from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.recording import Recording
 from runbook.site import Site
 from tests.support.samples.records import SITE, small
@@ -76,8 +75,8 @@ class Ensemble:
 @pytest.fixture
 def ensemble(monkeypatch: pytest.MonkeyPatch) -> Ensemble:
     made = Ensemble()
-    monkeypatch.setattr(ensemble_lock, "list_listening", lambda site: ["alive:2181"])
-    monkeypatch.setattr(ensemble_lock, "new_client", lambda site, session, first: {"alive:2181": made}[first[0]])
+    monkeypatch.setattr(anchors, "connection_errors", lambda *_: {"dead:2181": OSError(), "alive:2181": None})
+    monkeypatch.setattr(anchors, "KazooClient", lambda members, first: {"alive:2181": made}[first[0]])
     return made
 
 
@@ -93,7 +92,7 @@ def closed(outputs: Path, name: str | None = None) -> Path:
 
 
 def publish(site: Site, directory: Path, notes: list[str]) -> None:
-    anchors.publish(site, None, directory, record.history_of(directory), notes.append)
+    anchors.publish(site, directory, record.history_of(directory), notes.append)
 
 
 def test_modified_and_removed_records_differ_from_their_anchors(
@@ -154,9 +153,18 @@ def test_znode_keeps_the_newest_anchors(ensemble: Ensemble) -> None:
         anchors._add_anchor(ensemble, PATH, anchors.Anchor(f"r{number}", "0" * 64))
     kept, _ = anchors._read_anchors(ensemble, PATH)
     assert (len(kept), kept[0].record, kept[-1].record) == (anchors.KEPT, "r5", f"r{anchors.KEPT + 4}")
-    ensemble.nodes[PATH] = b"something else", 1
-    anchors._add_anchor(ensemble, PATH, anchors.Anchor("r", "0" * 64))
-    assert len(anchors._read_anchors(ensemble, PATH)[0]) == 1
+
+
+@pytest.mark.parametrize("data", [b"something else", b"{}", b'[{"record": "r", "sha256": "0", "later": 1}]'])
+def test_unreadable_anchors_are_reported_and_kept(
+    tmp_path: Path, site: Site, ensemble: Ensemble, monkeypatch: pytest.MonkeyPatch, data: bytes
+) -> None:
+    monkeypatch.setattr(anchors, "log", lambda *_: {})
+    ensemble.nodes[PATH] = data, 1
+    notes: list[str] = []
+    publish(site, closed(tmp_path), notes)
+    assert ensemble.nodes[PATH] == (data, 1)
+    assert [f"{PATH} cannot be read" in line for line in (*notes, *anchors.compare(site, tmp_path))] == [True, True]
 
 
 def test_missing_ensemble_is_a_note(tmp_path: Path, site: Site, ensemble: Ensemble) -> None:

@@ -24,7 +24,7 @@ from runbook.rollout.locks import lock_files
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
-from tests.support.running.notebook_runs import NO_LOCK, SITE, Rollout, chapters, kernel_environment, rollout
+from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, rollout
 from tests.support.samples import records
 from tests.support.samples.signers import make_key
 
@@ -96,7 +96,7 @@ def test_apply_leaves_an_intact_record(applied: Rollout) -> None:
     assert {path.name for path in applied.directory.iterdir()} == files | {"report.html", "record.intoto.json"}
     verified = verify(applied.directory)
     assert (verified.verdict, len(verified.signatures)) == ("intact", 1)
-    assert applied.content["notes"] == [NO_LOCK]
+    assert applied.content["notes"] == []
 
 
 def test_command_prints_the_outcome_and_the_directory_last(applied: Rollout) -> None:
@@ -236,7 +236,7 @@ def test_chapters_about_a_missing_role_are_left_out(tmp_path: Path) -> None:
     done = invoke(needing(tmp_path / "notebooks", nothing_to_do="zookeeper", changes="marathon"), "--mode", "apply")
     assert done.result.exit_code == 0, done.result.output
     left_out = "chapter 1 changes is left out: no host has the role marathon, which chapter 1 is about"
-    assert done.content["notes"] == [NO_LOCK, left_out]
+    assert done.content["notes"] == [left_out]
     assert left_out in done.result.stdout
     assert len(done.endings) == 1
     assert left_out in (done.directory / "report.html").read_text()
@@ -314,12 +314,11 @@ def test_plan_notes_who_is_applying(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("no_kernels")
 def test_lock_lost_between_chapters_ends_the_rollout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def renew(_: SiteLock) -> bool:
+    def check(_: SiteLock, host: str) -> None:
         if any(tmp_path.glob("outputs/*/00_*")):
             raise LockHeld("another rollout of site practice is running: other@there")
-        return False
 
-    monkeypatch.setattr(SiteLock, "renew", renew)
+    monkeypatch.setattr(SiteLock, "check", check)
     done = invoke(chapters(tmp_path / "notebooks", "nothing_to_do", "changes"), "--mode", "apply")
     assert done.endings == [("ok", None)]
     assert done.content["stopped"] == "another rollout of site practice is running: other@there"

@@ -10,19 +10,14 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from kazoo.exceptions import ConnectionLoss, LockTimeout
 
 from runbook.errors import LockHeld, LockUnavailable
-from runbook.records import lock_notes
-from runbook.remote import serving
-from runbook.remote.presence import Presence
-from runbook.rollout.locks import ensemble_lock, lock, lock_files
+from runbook.rollout.locks import lock, lock_files
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.locks.lock_files import holder_of, read_holder
@@ -277,90 +272,6 @@ def test_kernel_inherits_the_lock_of_its_rollout(tmp_path: Path, site: Site, mon
 def test_variable_without_a_lock_inherits_nothing(site: Site, monkeypatch: pytest.MonkeyPatch, value: str) -> None:
     monkeypatch.setenv(lock.VARIABLE, value)
     assert not lock.is_inherited(site)
-
-
-# ensembles that do not answer
-
-
-def notes_of(site: Site) -> list[str]:
-    """The notes of a lock that is taken and renewed once."""
-    notes: list[str] = []
-    with SiteLock(site, US, notes.append) as held:
-        assert held.renew() is False
-    return notes
-
-
-def test_missing_ensemble_is_noted_once(tmp_path: Path, site: Site) -> None:
-    reasons = {
-        "no member of 127.0.0.1:9 accepts connections": site,
-        "zookeeper.lock_path is null in the parameters": of(tmp_path, "lab", "127.0.0.1", zookeeper="127.0.0.1"),
-        "the parameters name no ensemble": of(tmp_path, "lab", "10.0.0.7"),
-    }
-    for reason, other_site in reasons.items():
-        assert notes_of(other_site) == [
-            f"no lock in ZooKeeper: {reason}; rollouts on other machines are not locked out"
-        ]
-
-
-def test_a_lock_that_is_taken_later_outdates_its_notes(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    notes = [lock_notes.missing("no member")]  # of an earlier attempt, which never got the lock
-    lock = SiteLock(site, US, lambda text: lock_notes.add(notes, text))
-    answers = iter(["no member", "no quorum", "no member", None, "no quorum"])
-    monkeypatch.setattr(lock.ensemble, "take", lambda: next(answers))
-    assert [lock.renew() for _ in range(5)] == [False, False, False, True, False]
-    assert notes == [
-        lock_notes.missing("no member"),
-        lock_notes.taken("no member"),
-        lock_notes.missing("no quorum"),
-    ]
-
-
-def test_held_znode_is_a_refusal_even_if_its_holder_cannot_be_read(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    class Lost:
-        """An ensemble that is lost right after it reported that the lock is held."""
-
-        def __init__(self, *_: object, **options: object) -> None:
-            self._reads = 0
-
-        def start(self, timeout: float) -> None:
-            pass
-
-        add_listener = start
-
-        def get_children(self, path: str) -> list[str]:
-            self._reads += 1
-            if self._reads <= 2:  # before the attempt
-                return []
-            raise ConnectionLoss
-
-        def Lock(self, path: str, identifier: str) -> Lost:
-            return self
-
-        def acquire(self, timeout: float) -> bool:
-            raise LockTimeout
-
-        def stop(self) -> None:
-            pass
-
-        close = stop
-
-    monkeypatch.setattr(ensemble_lock, "KazooClient", Lost)
-    monkeypatch.setattr(ensemble_lock, "connection_errors", lambda members, timeout: {members: None})
-    with pytest.raises(LockHeld, match="its lock does not name the holder"), SiteLock(site, US):
-        pass
-    assert holder_of(site) is None
-
-
-def test_silent_ensemble_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ensemble_lock, "PATIENCE", 0.2)
-    monkeypatch.setattr(ensemble_lock, "SESSION", 0.5)
-    monkeypatch.setattr(serving, "ask", lambda site, members: {"node1": serving.Serving(Presence.ABSENT, "it hangs")})
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        text = SITE.read_text().replace("client_port: 9", f"client_port: {silent.getsockname()[1]}, tick_time: 250")
-        began = time.monotonic()
-        (note,) = notes_of(Site.parse(text, tmp_path / "site.yml"))
-    assert "does not answer" in note
-    assert time.monotonic() - began < 30  # two sessions, on a busy machine
 
 
 @pytest.mark.parametrize("text", ["$HOME/locks", "nas:/srv/locks"])

@@ -13,11 +13,8 @@ from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.rollout import supervision
-from runbook.rollout.locks.ensemble_lock import EnsembleLock
-from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.supervision import Supervisor, Terms, supervising
-from runbook.site import Site
 from tests.support.running.notebook_runs import SITE
 
 
@@ -28,21 +25,13 @@ class Empty(Chapter):
 def test_a_chapter_that_lost_its_lock_starts_no_change(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(EnsembleLock, "take", Mock(side_effect=[None, None, LockHeld("held by other@there")]))
+    monkeypatch.setattr(SiteLock, "check", Mock(side_effect=[None, LockHeld("held by other@there")]))
     chapter = Empty.open(SITE, "apply")
     begin_change("node1", "first")
     with pytest.raises(LockHeld, match="other@there"):
         begin_change("node1", "second")
     entries = journal.read(chapter.directory / journal.NAME)
     assert [entry["steps"] for entry in entries if entry["event"] == "change_started"] == [["first"]]
-
-
-def test_a_silent_ensemble_is_not_asked_before_every_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    take = Mock(return_value="it does not answer")
-    monkeypatch.setattr(EnsembleLock, "take", take)
-    lock = SiteLock(Site.load(SITE), Holder.here("record"), Mock())
-    run_concurrently(lambda _: lock.check(), range(20))
-    assert take.call_count == 1
 
 
 def test_a_kernel_asks_its_rollout_for_the_lock() -> None:

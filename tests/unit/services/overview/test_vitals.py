@@ -28,7 +28,7 @@ from runbook.findings import Severity
 from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import HostUndo, OpenRestart
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.holder import HOST_FILE, Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.rules import clients
@@ -147,9 +147,13 @@ def test_an_open_restart_is_named_only_while_its_daemon_is_not_known_to_be_healt
 def test_status_finds_the_apply_that_holds_the_lock(tmp_path, monkeypatch):
     monkeypatch.setenv("RUNBOOK_LOCKS", str(tmp_path))
     site = Site.parse("name: x\nhosts: [{name: a, address: 127.0.0.1, roles: [docker]}]", Path("x.yml"))
-    assert find_running_apply(site, {}) is None
+    assert find_running_apply(site, []) is None
     with SiteLock(site, Holder.here("at-work")) as lock:
-        assert find_running_apply(site, {}) == lock.holder
+        assert find_running_apply(site, []) == lock.holder
+    elsewhere = machine().write(HOST_FILE, f"4711 {lock.holder.data()}\n")
+    assert find_running_apply(site, [elsewhere.facts()]) is None  # its shell was killed
+    elsewhere.run(4711, "sh")
+    assert find_running_apply(site, [elsewhere.facts()]) == lock.holder
 
 
 def test_a_disk_that_hangs_is_a_fault():
