@@ -69,7 +69,7 @@ zookeeper:
   tick_time: 2000 # milliseconds
   init_limit: 10 # ticks
   sync_limit: 5 # ticks
-  lock_path: /runbook # below it is the lock against rollouts from other machines; null: no lock
+  lock_path: /runbook # below it are the anchors of the records; null: none
   lock_digest: null # a reference to `user:password` for it (digest scheme), for instance env:RUNBOOK_ZOOKEEPER_DIGEST
   settings: {} # further keys of zoo.cfg, for instance {maxClientCnxns: 200}; null removes one
   # Names (with * and ?) of settings in zoo.cfg, and of Java properties zookeeper.NAME, that others maintain and that are

@@ -301,7 +301,7 @@ class ZooKeeperParameters(Parameters):
     tick_time: Count = 2000  # ZooKeeper's unit of time, in milliseconds; this and the next two as in zoo_sample.cfg
     init_limit: Count = 10  # ticks that a follower may take to connect to the leader
     sync_limit: Count = 5  # ticks that a follower may lag behind the leader
-    # the znode below which a rollout locks the cluster against rollouts from other machines; null: no lock
+    # the znode below which an apply stores the anchor of its record; null: no anchors in ZooKeeper
     lock_path: ZnodePath | None = "/runbook"
     # `user:password` for the scheme digest, if ACLs restrict writing below lock_path
     lock_digest: SecretReference | None = None

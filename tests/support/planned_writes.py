@@ -13,8 +13,8 @@ from typing import Any
 
 Entry = Mapping[str, Any]
 
-_BOOKKEEPING = re.compile(r"/runbook|/runbook/(lock-[^/]+|records)(/.*)?")
-"""The only exception: the znodes in which every apply takes its locks and anchors its record."""
+_BOOKKEEPING = re.compile(r"/runbook|/runbook/records(/.*)?")
+"""The only exception: the znodes in which every apply anchors its record."""
 
 
 @dataclass(frozen=True)
