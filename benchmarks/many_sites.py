@@ -105,12 +105,15 @@ def serving(*words: str, ready: str) -> Iterator[tuple[psutil.Process, str]]:
 
 def on_warm_workers(files: Sequence[str], counts: Sequence[int], parallel: int) -> Iterator[Timing]:
     """Yield a run for each number of sites, on a worker that has run one site before."""
+    certify = "openssl req -x509 -newkey rsa:3072 -nodes -subj /CN=benchmark -keyout key.pem -out cert.pem"
+    subprocess.run(certify.split(), check=True, capture_output=True)
+    tls = ("--tls-ca", "cert.pem", "--tls-cert", "cert.pem", "--tls-key", "key.pem")
     with (
-        serving("scheduler", "tcp://127.0.0.1:0", ready=r"tcp://\S+") as (scheduler, address),
-        serving("worker", address, "--parallel", str(parallel), "--outputs", "worker", ready="has joined"),
+        serving("scheduler", "tls://127.0.0.1:0", *tls, ready=r"tls://\S+") as (scheduler, address),
+        serving("worker", address, "--parallel", str(parallel), "--outputs", "worker", *tls, ready="has joined"),
     ):
         for number, count in enumerate((1, *counts)):
-            options = ("--scheduler", address, "--store", f"store-{number}")
+            options = ("--scheduler", address, "--store", f"store-{number}", *tls)
             before = sum(scheduler.cpu_times()[:2])
             run = by_fleet("runbook fleet, warm worker", files[:count], Path(f"warm-{number}"), *options)
             peak = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{scheduler.pid}/status").read_text())

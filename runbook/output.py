@@ -1,4 +1,6 @@
-"""Keep every line that a notebook's Jupyter kernel prints.
+"""Keep every line that a notebook's Jupyter kernel prints, and mask the known secrets in it.
+
+Masking in the kernel covers prints, results, displays and tracebacks, whichever program runs the notebook.
 
 ipykernel publishes output on a ZeroMQ socket that drops messages without an error when its reader falls 1,000 messages
 behind (nteract/nteract#4188). `keep_all` makes that socket wait for the reader (ZMQ_XPUB_NODROP, zmq_setsockopt(3)),
@@ -17,10 +19,11 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.errors import RunbookError
+from runbook.secrets.redaction import redact, redact_data, split_unfinished
 
 PATIENCE = 20.0
 """Seconds to wait for a reader; less than the 30 s after which ipykernel gives up ending its output thread."""
@@ -39,7 +42,10 @@ _publisher: Publisher | None = None
 
 
 def keep_all() -> None:
-    """Keep the Jupyter kernel of this process from losing output. Does nothing without a kernel, or if called again."""
+    """Keep the Jupyter kernel of this process from losing output or showing secrets.
+
+    Does nothing without a kernel, or if called again.
+    """
     global _publisher
     application = sys.modules.get("ipykernel.kernelapp")
     if application is None or _publisher is not None or not application.IPKernelApp.initialized():
@@ -129,6 +135,7 @@ class Publisher:
         self._session = session
         self._send: Callable[..., Any] = thread.socket.send_multipart
         self._held: list[Message] = []  # text of one stream that will be sent as one message
+        self._unfinished: dict[str, tuple[Message, str]] = {}  # by stream: printed text that may begin a secret
         self._pausing = False
         self._stalled = False
         self._kept: deque[tuple[Sequence[bytes], dict[str, Any]]] = deque()
@@ -147,8 +154,41 @@ class Publisher:
         socket.send_multipart = self.send
 
     def send(self, frames: Sequence[bytes], *flags: Any, **options: Any) -> None:
-        """Pass a cell's output to the listener, and send the message. Printed text may be held for `PAUSE`."""
+        """Mask a cell's output, and send the message. The possible beginning of a secret waits for the next one."""
         message = self._parse_frames(frames)
+        if message is not None and message.kind == "stream":
+            self._send_printed(message, options)
+            return
+        unfinished, self._unfinished = self._unfinished, {}
+        for printed, text in unfinished.values():
+            self._forward_text(printed, text, {})
+        if message is not None and message.kind in _OF_CELLS:
+            raw = message.content.decode(errors="replace")
+            if redact(raw) != raw:  # it knows the secrets in JSON too, so most messages need no parsing
+                message.content = self._session.pack(redact_data(self._session.unpack(message.content)))
+                frames = self._build_signed_frames(message)
+        self._forward(frames, options, message)
+
+    def _send_printed(self, message: Message, options: dict[str, Any]) -> None:
+        """Send printed text without secrets, also those that a flush has split. Update `_unfinished`."""
+        content = self._session.unpack(message.content)
+        _, before = self._unfinished.pop(content["name"], (None, ""))
+        text, rest = split_unfinished(before + content["text"])
+        if rest:
+            self._unfinished[content["name"]] = self._renew_header(message), rest
+        if text:
+            self._forward_text(message, text, options)
+
+    def _renew_header(self, message: Message) -> Message:
+        """Return a message with an id of its own: a reader rejects a signature that it has seen before."""
+        return replace(message, header=self._session.pack(self._session.msg_header(message.kind)))
+
+    def _forward_text(self, printed: Message, text: str, options: dict[str, Any]) -> None:
+        message = replace(printed, content=self._session.pack({**self._session.unpack(printed.content), "text": text}))
+        self._forward(self._build_signed_frames(message), options, message)
+
+    def _forward(self, frames: Sequence[bytes], options: dict[str, Any], message: Message | None) -> None:
+        """Pass a cell's output to the listener, and send the message. Printed text may be held for `PAUSE`."""
         if message is not None and self.listener is not None and message.kind in _OF_CELLS:
             request = self._session.unpack(message.parent).get("msg_id", "")
             self.listener(message.kind, request, self._session.unpack(message.content))

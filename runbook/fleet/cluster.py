@@ -61,14 +61,12 @@ def at_once() -> int:
 
 
 def is_protected(address: str) -> bool:
-    """Return whether an address of Dask has TLS, or is on loopback."""
+    """Return whether an address of Dask has TLS, or is the HTTP port without pages on loopback."""
     parts = urlsplit(address)
+    if parts.scheme != "http":
+        return parts.scheme in ("tls", "https")
     try:
-        return (
-            parts.scheme in ("tls", "https")
-            or parts.hostname == "localhost"
-            or ipaddress.ip_address(parts.hostname or "").is_loopback
-        )
+        return ipaddress.ip_address(parts.hostname or "").is_loopback
     except ValueError:
         return False
 
@@ -88,10 +86,6 @@ def security_of(access: FleetAccess, option: str = "--scheduler") -> Security:
             option, f"{address} has no TLS, and anyone who can connect to it could run code on the workers", hint
         )
     given = {"--tls-ca": access.tls_ca, "--tls-cert": access.tls_cert, "--tls-key": access.tls_key}
-    if parts.scheme == "tcp":
-        if unused := [name for name, path in given.items() if path]:
-            raise refusal(unused[0], f"no effect with {address}", hint)
-        return Security(require_encryption=False)
     if missing := [name for name, path in given.items() if not os.path.isfile(path)]:
         problem = f"{given[missing[0]]} is not a file" if given[missing[0]] else f"needed for {address}"
         raise refusal(missing[0], problem, "name a PEM file")
@@ -119,11 +113,9 @@ def _build_listen_arguments(address: str) -> dict[str, Any]:
     """Return the arguments with which a Dask server listens at exactly one IP address, and serves HTTP on loopback.
 
     Without a host Dask listens on all interfaces, and with a name on all of its addresses, yet it reports only one.
-    Raises OSError, also for an address beyond loopback without TLS.
+    Raises OSError.
     """
     parts, host = urlsplit(address), unparse_host_port(_resolve_host(address)[1])
-    if not is_protected(f"{parts.scheme}://{host}"):
-        raise OSError(f"{host} is not on loopback, and needs TLS")
     return {"protocol": parts.scheme, "host": host, "port": parts.port, **NO_HTTP}
 
 
@@ -223,7 +215,7 @@ def serve_worker(
     listen there.
     """
     security, slots = security_of(access, "ADDRESS"), access.parallel or at_once()
-    address = f"{urlsplit(access.scheduler).scheme}://{listen}" if listen else ""
+    address = f"tls://{listen}" if listen else ""
     if address:
         security_of(msgspec.structs.replace(access, scheduler=address), "--listen")
 

@@ -18,7 +18,7 @@ SILENCE = 30.0
 """Seconds without a heartbeat after which a worker is lost. Dask's default is five minutes."""
 UNPROTECTED = (
     "it listens at {}, without TLS: stop it and use `runbook fleet worker`, or give `dask worker` "
-    "`--dashboard-address 127.0.0.1:0` and either TLS or `--host 127.0.0.1`"
+    "`--dashboard-address 127.0.0.1:0` and TLS"
 )
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from IPython.core.getipython import get_ipython
 
+from runbook import output
 from runbook._util.interactive import is_batch, is_interactive
 from runbook._util.names import unknown
 from runbook._util.paths import from_notebook
@@ -32,6 +33,7 @@ def load_site(kind: type[Runnable], site_file: str | Path) -> Site:
         raise ParameterError(missing)
     site.check_secrets({kind.number})
     register_secrets(site)
+    output.keep_all()
     for declared in sections_of(kind):
         declared.of(site)  # validates that section of `own`
     return site

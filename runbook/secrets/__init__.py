@@ -4,6 +4,7 @@ reference  `SecretReference`: what a parameter file holds. `resolve()` fetches t
 redaction  `redact`, `redact_data`: remove the registered values, in all common encodings, from any output
 masking    `mask`, `mask_data`: for everything read from a cluster, which also has secrets of other programs;
            `mask_message`: for the texts of a step, where they are recorded
+logs       `mask_log`: for the log of a task or a container, with the secrets of its own environment
 scripts    `mask_script`: for shell text, of which every command stays. `shell_words` splits it
 cells      `mask_cell`: for the commands in the source of a notebook
 programs   where programs take passwords, for `masking`, `scripts` and `literals`

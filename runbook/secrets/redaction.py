@@ -161,6 +161,16 @@ class Redactor:
             return text
         return "\n".join(_mask_cut_end(line, known) for line in text.split("\n"))
 
+    def split_unfinished(self, text: str) -> tuple[str, str]:
+        """Return `redact(text)` in two parts, of which the second may be the beginning of a secret that continues."""
+        text = self.redact(text)
+        forms = self._longest_first
+        if forms:
+            for start in range(max(text.rfind("\n") + 1, len(text) - len(forms[0])), len(text)):
+                if any(form.startswith(text[start:]) for form in forms):
+                    return text[:start], text[start:]
+        return text, ""
+
     def redact_data(self, data: Any) -> Any:
         """Return JSON-like data with every secret masked: in texts, keys and numbers at any depth, and each `Secret`.
 
@@ -185,3 +195,4 @@ register = _redactor.register
 redact = _redactor.redact
 redact_cut = _redactor.redact_cut
 redact_data = _redactor.redact_data
+split_unfinished = _redactor.split_unfinished

@@ -32,6 +32,7 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.ssh.shell import MAIN, quote
 from runbook.secrets import Secret, mask, mask_data
+from runbook.secrets.logs import list_secrets, mask_log
 from runbook.site import Role, Site
 from runbook.steps.container_drift import NOT_SHOWN, Pair, unrequested, variables
 from runbook.steps.container_host import (
@@ -432,7 +433,10 @@ class Container(Restartable):
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         log = host.value(ContainerLog(self.name, LOG_LINES))
-        return log.lines if log else ()
+        container = named_container(host, self.name)
+        if log is None or container is None:
+            return ()
+        return mask_log("\n".join(log.lines), list_secrets(container.environment)).splitlines()
 
     def discard_script(self, former: DaemonReading) -> str:
         return f"docker rm {quote(former.instance)} >/dev/null\n"

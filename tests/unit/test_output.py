@@ -23,6 +23,7 @@ from runbook import events, output
 from runbook.remote.modes import Mode
 from runbook.rollout import run
 from runbook.rollout.kernels import execution
+from runbook.secrets import register
 from tests.support.running.notebook_runs import FIXTURES, SITE
 
 WINDOW = 10
@@ -97,6 +98,16 @@ def kernel() -> Iterator[Kernel]:
 def text_of(message: dict[str, Any]) -> str:
     content = message["content"]
     return str(content["text"] if message["msg_type"] == "stream" else content["data"]["text/plain"])
+
+
+def test_secrets_are_masked_in_displays_and_in_text_that_a_flush_splits(kernel: Kernel) -> None:
+    register('Zk8"split-Vq31xT')
+    kernel.print("stdout", "login Zk8", '"split-', "Vq31xT, and Zk")
+    kernel.display('shown Zk8"split-Vq31xT')
+    texts = [text_of(kernel.read())]
+    while not texts[-1].startswith("shown"):
+        texts.append(text_of(kernel.read()))
+    assert "".join(texts) == "login ***, and Zkshown ***"
 
 
 def test_text_in_quick_succession_is_joined_in_order(kernel: Kernel) -> None:

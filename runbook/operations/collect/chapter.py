@@ -20,7 +20,7 @@ from runbook.events import emit_progress
 from runbook.findings import Finding, Findings
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
-from runbook.operations.collect.masking import masked
+from runbook.operations.collect.masking import mask_sources, masked
 from runbook.operations.collect.sources import container_variables, containers_of, log_directories, sources, variables
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
 from runbook.operations.operation import Operation
@@ -160,10 +160,9 @@ class CollectDiagnostics(Operation):
         output = self.hosts().only(host.name).run(script, deadline=deadline)[host.name]
         if not output.ok:
             return _build_unreachable_result(host.name, output)
-        parts = []
-        for part in gathering.outputs(output.stdout):
-            parts.append(replace(part, text=masked(part.name, part.text)))
-            bundle.add(host.name, part, parts[-1].text)
+        parts = mask_sources(gathering.outputs(output.stdout))
+        for part in parts:
+            bundle.add(host.name, part, part.text)
         clock = HostClock.of(facts(output.stdout)["zone"], skew(output), extent.until)
         host_findings = tuple(findings.of_host(host.name, parts))
         return Collected(host.name, host_findings, incidents(self.site, host.name, parts, clock))

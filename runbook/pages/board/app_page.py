@@ -24,9 +24,11 @@ from runbook.pages.markup import badge, definitions, mono, quiet
 from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK, mask_data
+from runbook.secrets.logs import list_secrets
 from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import field_values
+from runbook.services.marathon.model import DEFINITION
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 
@@ -42,7 +44,7 @@ class OutputView(anywidget.AnyWidget):
 class AppPage:
     """The widgets for the selected app. A separate thread reads the app while it is shown.
 
-    `mesos` returns the last state of Mesos, `read_output` the output of a task (host, task, stream); `start` starts an
+    `mesos` returns the last state of Mesos, `read_output` the output of a task; `start` starts an
     action. `lock` protects the widgets of the page.
     """
 
@@ -187,11 +189,14 @@ class AppPage:
             before, self._output_source = self._output_source, None
             task = self.tasks.selected
             data = self._app_source.reading.data if self._app_source else None
-            address = next((item["host"] for item in data[0]["tasks"] if item["id"] == task), None) if data else None
-            if task is not None and address is not None:
-                host = self._names.get(address, address)
+            app: Mapping[str, Any] = data[0] if data else {"tasks": ()}
+            listed = next((item for item in app["tasks"] if item["id"] == task), None)
+            if task is not None and listed is not None:
+                host = self._names.get(listed["host"], listed["host"])
+                earlier = listed.get(DEFINITION) or {}  # a task of an earlier version has that environment
+                secrets = list_secrets(app.get("env") or {}) | list_secrets(earlier.get("env") or {})
                 stream = cast(Stream, self._stream.value)
-                read = partial(self._read_tail, host, task, stream)
+                read = partial(self._read_tail, host, task, stream, secrets)
                 self._output.text = self._labels("reading")
                 self._output_source = Source(f"output {task}", read, 2.0, self._on_output)
                 self._following.description = self._labels("stop")
@@ -200,8 +205,8 @@ class AppPage:
         if before is not None:
             before.close()
 
-    def _read_tail(self, host: str, task: str, stream: Stream, publish: Publish[str]) -> None:
-        publish(self._read_output(host, task, stream))
+    def _read_tail(self, host: str, task: str, stream: Stream, secrets: set[str], publish: Publish[str]) -> None:
+        publish(self._read_output(host, task, stream, secrets))
 
     def _on_output(self, source: Source[str]) -> None:
         """Show the task's new output or error, unless another task or stream was selected meanwhile."""

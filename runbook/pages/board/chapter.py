@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
 from runbook.chapter import Chapter
@@ -50,7 +51,7 @@ class ClusterBoard(PageChapter):
         if self._marathon is not None:
             self._marathon.close()
 
-    def _read_output(self, host: str, task: str, stream: Stream) -> str:
+    def _read_output(self, host: str, task: str, stream: Stream, secrets: Collection[str]) -> str:
         from runbook.pages.board.output import tail
 
-        return tail(self.hosts(), host, task, stream)
+        return tail(self.hosts(), host, task, stream, secrets)

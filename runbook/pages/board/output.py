@@ -6,27 +6,27 @@ documentation, 'Sandbox'; `src/slave/paths.cpp`.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.logs import LogEnd
-from runbook.secrets import mask
+from runbook.secrets.logs import mask_log
 from runbook.services.mesos.slave.sandbox import output_file
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts
 
 Stream = Literal["stdout", "stderr"]
-ReadOutput = Callable[[str, str, Stream], str]
-"""Returns the output of a task, given its host, its id and the stream."""
+ReadOutput = Callable[[str, str, Stream, Collection[str]], str]
+"""Returns the output of a task, given its host, its id, the stream and the secrets of its environment."""
 
 BYTES = 32_768
 """Number of bytes at the end of the output that are shown."""
 
 
-def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
+def tail(hosts: Hosts, host: str, task: str, stream: Stream, secrets: Collection[str]) -> str:
     """Return the end of what a task has printed, without secrets. Raises StepFailed, and HostUnreachable."""
 
     def read(facts: HostFacts) -> str | None:
@@ -37,4 +37,4 @@ def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
     output = hosts.only(host).examine_checked(read)[host]
     if output is None:
         raise StepFailed(f"{host}: no output of {task}: the sandbox has been removed", "select a running task")
-    return mask(output)
+    return mask_log(output, secrets)

@@ -27,12 +27,12 @@ from runbook.facts.containers import (
 from runbook.facts.docker import SETTINGS as SETTINGS
 from runbook.facts.docker import UNIT, DockerInfo, DockerReport, is_switched_on
 from runbook.facts.files import FileText
-from runbook.facts.logs import LogLines
 from runbook.facts.processes import TASK_ID
 from runbook.facts.system import Clock, Platform, support_for
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
+from runbook.secrets.logs import list_secrets, mask_log
 from runbook.services.docker.workload import AWAITED, Awaited
 from runbook.services.docker.workload import RunningContainer as RunningContainer
 from runbook.steps.containers import TASK_PREFIX
@@ -252,8 +252,8 @@ def last_lines(hosts: Hosts, running: Sequence[ContainerRecord], lines: int = 5)
 
     def read(host: HostFacts) -> dict[ContainerRecord, str]:
         facts = {container: ContainerLog(container.id, lines) for container in running if container.host == host.name}
-        host.load(list(facts.values()))
-        return {container: _log_text(host[fact]) for container, fact in facts.items()}
+        host.load([*facts.values(), *(InspectedContainer(container.id) for container in facts)])
+        return {container: _log_text(host, fact) for container, fact in facts.items()}
 
     logs = dict.fromkeys(running, "")
     for answer in hosts.only(*(container.host for container in running)).examine(read).values():
@@ -268,7 +268,8 @@ def logs_frame(logs: Mapping[ContainerRecord, str]) -> pd.DataFrame:
     return pd.DataFrame(rows, columns=["host", "task", "id", "last lines"], dtype="string")
 
 
-def _log_text(answer: FactAnswer[LogLines]) -> str:
-    if isinstance(answer, Found):
-        return mask("\n".join(answer.value.lines))
+def _log_text(host: HostFacts, fact: ContainerLog) -> str:
+    answer = host[fact]
+    if isinstance(answer, Found) and (container := host.value(InspectedContainer(fact.id))):
+        return mask_log("\n".join(answer.value.lines), list_secrets(container.environment))
     return str(answer) if isinstance(answer, Unknown) else ""

@@ -210,6 +210,12 @@ class Marathon(HttpClient):
         health = self._task_health() if any(map(lacks_results, apps)) else {}
         return [with_results(app, health) if lacks_results(app) else app for app in apps]
 
+    def definition_at(self, name: str, version: str | None) -> App | None:
+        """Return an app's definition of that version; None if it is gone, since Marathon keeps only the last ones."""
+        with suppress(NotFound):
+            return self._parse_object(self._send("GET", f"{_build_app_path(name)}/versions/{version}"), "id")
+        return None
+
     def with_task_definitions(self, app: App) -> App:
         """Return `app`, with each outdated task's own definition fetched into its key `DEFINITION` (None if gone).
 
@@ -218,12 +224,7 @@ class Marathon(HttpClient):
         versions = {task.version for task in MarathonApp.of(app).outdated}
         if not versions:
             return app
-        definitions: dict[str | None, App | None] = dict.fromkeys(versions)
-        for version in versions:
-            with suppress(NotFound):  # Marathon keeps only the last versions
-                definitions[version] = self._parse_object(
-                    self._send("GET", f"{_build_app_path(app['id'])}/versions/{version}"), "id"
-                )
+        definitions = {version: self.definition_at(app["id"], version) for version in versions}
         tasks = [
             {**task, DEFINITION: definitions[task["version"]]} if task.get("version") in versions else task
             for task in app["tasks"]

@@ -47,6 +47,13 @@ def listed_apps(cluster: ClusterReading) -> list[App]:
 
 
 @question
+def definition_at(cluster: ClusterReading, name: str, version: str) -> App | None:
+    """Return an app's definition of that version, if Marathon still has it. Raises ServiceError."""
+    with answering_client(cluster) as marathon:
+        return marathon.definition_at(name, version)
+
+
+@question
 def deployments(cluster: ClusterReading) -> Sequence[Mapping[str, Any]]:
     """Return the deployments that are running. Raises ServiceError."""
     with answering_client(cluster) as marathon:

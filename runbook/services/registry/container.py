@@ -15,7 +15,7 @@ from runbook.facts import FactUnknown, Found, HostFacts, Unknown
 from runbook.facts.containers import ContainerLog, InspectedContainer, RunningContainers
 from runbook.facts.listeners import Listener, listeners
 from runbook.remote.hosts import Hosts
-from runbook.secrets import mask
+from runbook.secrets.logs import list_secrets, mask_log
 from runbook.site import HostParameters
 from runbook.steps.container_drift import variables
 from runbook.steps.container_host import named_container
@@ -62,7 +62,7 @@ class ContainerReport:
             return cls(host, name, error.message, hint=error.hint or "make sure that the host can be reached")
         if container is None:
             return cls(host, name, f"there is no container {name}")._with_port_holders(reading)
-        report = cls(host, name, "", container.inspected, _read_log(reading, log))
+        report = cls(host, name, "", container.inspected, _read_log(reading, log, list_secrets(container.environment)))
         return report if report.running else report._with_port_holders(reading)
 
     def _with_port_holders(self, reading: HostFacts) -> ContainerReport:
@@ -117,13 +117,13 @@ class ContainerReport:
         return tuple(dict.fromkeys(int(binding["HostPort"]) for binding in current if binding.get("HostPort")))
 
 
-def _read_log(reading: HostFacts, fact: ContainerLog) -> tuple[str, ...]:
+def _read_log(reading: HostFacts, fact: ContainerLog, secrets: set[str]) -> tuple[str, ...]:
     """Return the masked lines of a log, or one line with the reason why they are unknown."""
     answer = reading[fact]
     if isinstance(answer, Unknown):
         return (f"(the log is unknown: {answer})",)
     lines = answer.value.lines if isinstance(answer, Found) else ()
-    return tuple(mask(line.replace("\r", " "))[:_LINE_LENGTH] for line in lines)
+    return tuple(mask_log(line.replace("\r", " "), secrets)[:_LINE_LENGTH] for line in lines)
 
 
 def inspect(hosts: Hosts, name: str, lines: int = 20) -> tuple[ContainerReport, ...]:

@@ -78,7 +78,7 @@ def start_kernel(url: str) -> None:
 
 def scheduler_for(address: str, tls: list[object]) -> None:
     """Start the scheduler that a worker looks for at `address`."""
-    start("fleet", "scheduler", address, *(tls if address.startswith("tls:") else [])).printed("listening at")
+    start("fleet", "scheduler", address, *tls).printed("listening at")
 
 
 def observe(words: list[str], stack: ExitStack) -> dict[str, object]:
@@ -122,11 +122,12 @@ def observe(words: list[str], stack: ExitStack) -> dict[str, object]:
 def offer_work(words: list[str]) -> dict[str, object]:
     """Start `dask worker`, and offer it a site. Return its sockets, whether it ran the site, and the fleet's output."""
     working_directory(Path(), a="")
-    scheduler_for(words[2], [])
+    tls = tls_options(Path("tls"))
+    scheduler_for(words[2], tls)
     before = sockets()
-    start(*words[1:], program=str(Path(RUNBOOK).with_name("dask"))).printed("Registered to")
+    start(*words[1:], "--tls-ca-file", *tls[1:], program=str(Path(RUNBOOK).with_name("dask"))).printed("Registered to")
     listening = sorted(sockets() - before)
-    command = start("fleet", "apply", "sites", "--scheduler", words[2], "--store", "store", "--worker-timeout", 1)
+    command = start("fleet", "apply", "sites", "--scheduler", words[2], "--store", "store", "--worker-timeout", 1, *tls)
     command.process.wait(PATIENCE)
     return {"sockets": listening, "ran": Path("sites/a.applied").exists(), "output": command.stdout + command.stderr}
 

@@ -26,9 +26,7 @@ STARTED = (
     "console",
     "rollout",
     "fleet apply",
-    "fleet scheduler tcp://127.0.0.1:8786",
     "fleet scheduler tls://0.0.0.0:8786",
-    "fleet worker tcp://127.0.0.1:8786",
     "fleet worker tls://SCHEDULER:8786",
     "fleet worker tls://SCHEDULER:8786 --listen 0.0.0.0:8790",
 )
@@ -150,24 +148,17 @@ def test_a_command_listens_as_documented(observe: Observe, command: str) -> None
 
 @pytest.mark.long(part="variants")
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("options", "exposed"),
-    [
-        ("--dashboard-address 127.0.0.1:0", "tcp://0.0.0.0:"),
-        ("--host 127.0.0.1 --no-nanny", "http://0.0.0.0:"),
-    ],
-)
-def test_a_dask_worker_with_an_unprotected_port_gets_no_site(observe: Observe, options: str, exposed: str) -> None:
-    observed = observe(f"dask worker tcp://127.0.0.1:8786 {options}")
+def test_a_dask_worker_with_an_unprotected_port_gets_no_site(observe: Observe) -> None:
+    observed = observe("dask worker tls://127.0.0.1:8786 --host 127.0.0.1 --no-nanny")
     output = " ".join(observed["output"].split())
     assert not observed["ran"]
-    assert f"is refused: it listens at {exposed}" in output
+    assert "is refused: it listens at http://0.0.0.0:" in output
     assert "stop it and use `runbook fleet worker`" in output
 
 
 @pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_a_dask_worker_that_follows_the_hint_is_used(observe: Observe) -> None:
-    observed = observe("dask worker tcp://127.0.0.1:8786 --host 127.0.0.1 --dashboard-address 127.0.0.1:0")
+    observed = observe("dask worker tls://127.0.0.1:8786 --host 127.0.0.1 --dashboard-address 127.0.0.1:0")
     assert {address.rpartition(":")[0] for address in observed["sockets"]} == {"tcp 127.0.0.1"}
     assert observed["ran"], observed["output"]

@@ -29,7 +29,7 @@ from runbook.remote.modes import Mode
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.site import Site
 from runbook.workspace import layout
-from tests.support.running.fleet_commands import machine
+from tests.support.running.fleet_commands import machine, tls_options
 from tests.support.samples.fleet_sites import working_directory
 
 ROOT = Path(__file__).parents[3]
@@ -81,7 +81,6 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ("verify sites --ask-waves", "no effect, because all sites run in one wave"),
         ("verify sites --tls-ca ca.pem", "--scheduler: missing, so the options for TLS have no effect"),
         ("verify sites --worker-timeout 5", "--worker-timeout needs --scheduler"),
-        ("verify sites --scheduler tcp://127.0.0.1:9", "--store: needed with --scheduler"),
         ("verify sites --store s3://key:secret@bucket/runs", "the URL has a login or a query"),
         ("verify sites --store s3://key:secret/more@bucket/runs", "the URL has a login or a query"),
         ("verify sites --store nothing://runs", "Protocol not known"),
@@ -91,9 +90,8 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ),
         ("status sites --scheduler 127.0.0.1:9", "is not the address of a scheduler"),
         ("status sites --scheduler tls://127.0.0.1:9", "--tls-ca: needed for tls://127.0.0.1:9"),
-        ("scheduler tcp://0.0.0.0:8786", "has no TLS"),
-        ("worker tcp://192.0.2.1:8786", "has no TLS"),
-        ("worker tcp://127.0.0.1:9 --listen 0.0.0.0:9", "--listen: tcp://0.0.0.0:9 has no TLS"),
+        ("scheduler tcp://127.0.0.1:8786", "has no TLS"),
+        ("worker tcp://127.0.0.1:9", "has no TLS"),
         ("backup sites", "Missing option '--directory'"),
         ("operate nothing sites", "there is no operation 'nothing'"),
         (f"backup sites --to b --notebooks {ROOT}/notebooks", "sites/b.yml: recipients: a backup contains secrets"),
@@ -105,6 +103,12 @@ def test_bad_input_is_refused_before_anything_is_written(top, words, message):
     assert (result.exit_code, message in result.output) == (2, True), result.output
     assert "key:secret" not in result.output
     assert list((top / "outputs").iterdir()) == []
+
+
+def test_a_scheduler_needs_a_store(top):
+    tls = map(str, tls_options(top / "tls"))
+    result = CliRunner().invoke(main, ["fleet", "verify", "sites", "--scheduler", "tls://127.0.0.1:9", *tls])
+    assert (result.exit_code, "--store: needed with --scheduler" in result.output) == (2, True), result.output
 
 
 def test_the_problems_of_all_files_are_reported_together(top):

@@ -140,7 +140,7 @@ def test_a_worker_without_tls_gets_no_site(tmp_path):
     assert scheduler.jobs == []
 
 
-@pytest.mark.parametrize("exposed", ["tcp://0.0.0.0:2", "tcp://[::]:2", "http://0.0.0.0:2", "http://192.0.2.1:2"])
+@pytest.mark.parametrize("exposed", ["tcp://127.0.0.1:2", "tcp://[::]:2", "http://0.0.0.0:2", "http://192.0.2.1:2"])
 def test_a_worker_with_any_unprotected_port_gets_no_site(tmp_path, exposed):
     scheduler = Scheduler(lambda job: OK, worker("w", listening=["tls://0.0.0.0:1", "http://[::1]:3", exposed]))
     (note,) = run(tmp_path, scheduler, ["a"]).notes

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import tarfile
@@ -18,7 +19,7 @@ from runbook.errors import ChapterFailed, HostUnreachable, ParameterError
 from runbook.findings import Severity
 from runbook.operations.collect import CollectDiagnostics, findings, gathering, znodes
 from runbook.operations.collect.gathering import SourceOutput
-from runbook.operations.collect.masking import masked
+from runbook.operations.collect.masking import mask_sources, masked
 from runbook.operations.collect.sources import ALWAYS, HostSource, sources, variables
 from runbook.operations.collect.timeline import HostClock, incidents
 from runbook.remote.hosts import Hosts, Output
@@ -157,6 +158,17 @@ def test_the_logins_of_zookeeper_are_not_shown(host: LocalHost, tmp_path: Path) 
     (source,) = (source for source in sources(site, site.hosts[0]) if source.name == "configuration.txt")
     text = run(host, source, most=100_000, zookeeper_conf=tmp_path / "conf", zookeeper_data=tmp_path)[source.name].text
     assert ("heron" in text, "jaas.conf <==\n***" in text, "tickTime=2000" in text) == (False, True, True)
+
+
+def test_a_container_log_is_masked_with_its_own_environment() -> None:
+    environment = base64.b64encode(b'["API_KEY=q8Zr3LmXw7", "DB_PASSWORD=tiger", "MODE=live"]').decode()
+    text = f"rest of heron\n==> web <==\n{environment}\nlive with q8Zr3LmXw7 and tiger\n==> gone <==\n\nwith otter\n"
+    journal = SourceOutput("journal.txt", "docker: q8Zr3LmXw7 on host tiger\n", 0, 0)
+    assert [source.text for source in mask_sources([SourceOutput("containers.txt", text, 9, 0), journal])] == [
+        "==> web <==\nlive with *** and ***\n"
+        "==> gone <==\nleft out: its environment is unknown, so its secrets cannot be masked\n",
+        "docker: *** on host tiger\n",
+    ]
 
 
 def test_incomplete_json_is_left_out() -> None:

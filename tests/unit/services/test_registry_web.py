@@ -423,5 +423,5 @@ def test_the_password_is_masked_in_logs_from_the_start(
     monkeypatch.setenv("TEST_REGISTRY_PASSWORD", "staple battery")
     chapter.RegistryWeb.open("site.yml").close()
     encoded = base64.b64encode(b"reader:staple battery").decode()
-    host = with_containers({"Name": "/registry-web"}, log=[f"Setting basic auth header: {encoded}"])
+    host = with_containers({"Name": "/registry-web", "Config": {}}, log=[f"Setting basic auth header: {encoded}"])
     assert ContainerReport.read(HOSTS["node2"], "registry-web", host.facts()).log == ("Setting basic auth header: ***",)

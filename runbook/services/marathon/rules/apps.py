@@ -16,6 +16,7 @@ from runbook.facts.containers import InspectedContainer
 from runbook.facts.listeners import listeners
 from runbook.facts.logs import LogEnd
 from runbook.findings import ApplyCommand, Finding, Severity
+from runbook.secrets.logs import list_secrets, mask_log
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
@@ -26,6 +27,7 @@ from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.questions import (
     capacity,
     declared_instances,
+    definition_at,
     deployments,
     instance_views,
     launch_queue,
@@ -173,7 +175,7 @@ def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, rea
             log = _read_log_end(host, f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)
             logs += (line for line in log if failure["taskId"] in line)
             if path := output_file(site, host, failure["taskId"], "stderr", failure.get("slaveId", "")):
-                stderr = _read_log_end(host, path, 8192)
+                stderr = _mask_failed_log(cluster, app, _read_log_end(host, path, 8192))
                 logs += (
                     _find_oom_kills(host, failure.get("slaveId", ""), PurePosixPath(path).parent.name)
                     if app.image
@@ -185,6 +187,15 @@ def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, rea
     if finding.id == task_failures.KILLED.id and host is not None and app.image:
         return with_restart(cluster, host, finding, failure.get("timestamp", ""))
     return finding
+
+
+def _mask_failed_log(cluster: ClusterReading, app: MarathonApp, lines: Sequence[str]) -> list[str]:
+    """Return the output of an app's last failed task without the secrets of its environment. Raises ServiceError."""
+    secrets = list_secrets(app.raw.get("env") or {})
+    version = app.raw["lastTaskFailure"].get("version")
+    if lines and version and version != app.raw.get("version"):
+        secrets |= list_secrets((definition_at(cluster, app.id, version) or {}).get("env") or {})
+    return mask_log("\n".join(lines), secrets).splitlines()
 
 
 def _read_log_end(host: HostFacts, path: str, size: int) -> Sequence[str]:

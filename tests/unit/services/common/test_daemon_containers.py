@@ -347,7 +347,7 @@ def test_the_board_reads_a_sandbox_of_the_container(on: Callable[..., Hosts], mo
     path = f"{root}/slaves/S0/frameworks/F/executors/web.1/runs/1/stdout"
     host = running("mesos_slave", mounts=mounts, environment={"MESOS_WORK_DIR": "/work"}).write(path, "")
     host.given[LogEnd(path, BYTES)] = LogLines(("started",))
-    assert tail(on(host), "node1", "web.1", "stdout") == "started\n"
+    assert tail(on(host), "node1", "web.1", "stdout", ()) == "started\n"
 
 
 def test_collect_reads_the_log_and_the_settings_in_the_container(on: Callable[..., Hosts]) -> None:

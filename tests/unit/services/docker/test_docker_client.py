@@ -6,7 +6,7 @@ import pytest
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
-from runbook.facts.containers import ContainerLog, InspectedContainer
+from runbook.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.facts.logs import LogLines
@@ -89,9 +89,10 @@ def test_only_logs_of_the_given_containers_are_read(monkeypatch: pytest.MonkeyPa
 
     def log(fact: ContainerLog) -> LogLines:
         asked.append(fact.id)
-        return LogLines((f"07:32:16 of {fact.id}",))
+        return LogLines((f"07:32:16 of {fact.id} with tiger",))
 
-    on_models(monkeypatch, lambda name: ModelHost(given={ContainerLog: log}))
+    details = ContainerDetails({"Config": {"Env": ["API_KEY=tiger"]}})
+    on_models(monkeypatch, lambda name: ModelHost(given={ContainerLog: log, InspectedContainer("aaa"): details}))
     running = client.ContainerRecord("node1", "mesos-1", "aaa")
-    assert client.last_lines(Hosts.of(site()), [running]) == {running: "07:32:16 of aaa"}
+    assert client.last_lines(Hosts.of(site()), [running]) == {running: "07:32:16 of aaa with ***"}
     assert asked == ["aaa"]

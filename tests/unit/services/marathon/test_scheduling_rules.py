@@ -572,6 +572,17 @@ def test_a_failure_is_explained_by_its_sandbox(
     assert evidence in finding.evidence
 
 
+def test_the_quoted_output_of_a_task_lacks_the_secrets_of_its_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    host = install_mesos(running_docker(), "mesos-slave", {"work_dir": "/w"})
+    host.write("/w/slaves/S/frameworks/F/executors/hello.9/runs/run/stderr", "")
+    host.given[LogEnd] = lambda fact: LogLines(("neither tiger nor heron works in live",))
+    app = {**failing("Command exited with status 1"), "env": {"API_KEY": "tiger", "MODE": "live"}}
+    app["lastTaskFailure"] = {**app["lastTaskFailure"], "version": "2016-01-01T00:00:00.000Z"}
+    monkeypatch.setattr(app_rules, "definition_at", lambda *_: {"env": {"API_KEY": "heron"}})
+    (finding,) = model(three(), [app], queue(30), node2=host).found(app_rules.failing)
+    assert "stderr: neither *** nor *** works in live" in finding.evidence
+
+
 def test_a_failed_pull_gets_the_hint_for_the_error_of_docker() -> None:
     app = failing(f"{PULL}filesystem layer verification failed for digest sha256:3d64")
     (finding,) = model(three(), [app], queue(30)).found(app_rules.failing)
