@@ -240,7 +240,7 @@ improvements:
   libprocess_ip: null # true: also where another script than the package's starts Marathon
   mysql_password_files: true
   mysql_health_check: true
-  drills: true
+  drills: false # true: an apply kills a task and MySQL once, to prove that they recover
 
 # What `adopt` found on the hosts and no parameter expresses (docs/reference/adoption.md).
 as_found: {}

@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from runbook.site.mysql_definition import (
     ENTRYPOINT,
@@ -94,6 +94,16 @@ def base(mysql: MySqlParameters) -> Definition:
 def is_published(mysql: MySqlParameters) -> bool:
     """Return whether the server has a port on its host."""
     return is_on_host_network(base(mysql)) or server_mapping(base(mysql), mysql.container_port) is not None
+
+
+def pick_server_port(mysql: MySqlParameters, ports: Sequence[int]) -> int | None:
+    """Return the server's port on its host, among those of its task; None if the task lacks the port that it needs."""
+    mapping = server_mapping(base(mysql), mysql.container_port)
+    if not mapping:
+        return mysql.container_port
+    if not ports:
+        return None
+    return ports[min(int(mapping[-1]), len(ports) - 1)]  # the task may run a definition with fewer ports
 
 
 def password_variables(mysql: MySqlParameters) -> list[str]:

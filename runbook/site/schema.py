@@ -629,7 +629,7 @@ class ImprovementParameters(Parameters):
     mysql_health_check: Switch = True
     # Gain: an apply proves once that tasks recover, images can be pushed, and MySQL's data outlives its container.
     # Cost: temporary apps run, a test image stays in the registry, and MySQL is killed once, behind a gate.
-    drills: Switch = True
+    drills: Switch = False
 
 
 OwnValues = dict[str, JsonValue] | None

@@ -40,15 +40,17 @@ def test_clients_here_and_in_the_container_see_the_database(rolled_out: Rollouts
     assert rows[0]["databases"] == rows[2]["databases"]
 
 
-def test_a_row_outlives_its_container_which_is_killed_only_once(rolled_out: Rollouts) -> None:
+def test_a_row_outlives_its_container_which_is_killed_only_once(rolled_out: Rollouts, site: Site) -> None:
     first, second = (rolled_out[rollout, 6] for rollout in ("first", "second"))
     assert first.having("gate", name="kill-task", answer="approved")
     before, after = first.check("a row outlives")["table"]
     written = "row of this rollout, written (UTC)"
     assert before["container"] != after["container"]
     assert before[written] == after[written]
-    assert second.check("a row outlives")["holds"]
+    assert "passed" in second.check("a row outlives")["text"]
     assert second.having("gate") == []
+    with Placement.find(site).server(site).session(Account.root(site)) as session:
+        assert "runbook_drill" not in session.catalog().databases
 
 
 def test_only_root_reads_the_passwords_and_the_server_owns_its_data(site: Site, lab: Lab, ask: Ask) -> None:

@@ -74,6 +74,7 @@ def document(
         },
         "registry_web": {"variables": "url"},
         "apps": _apps(),
+        "improvements": {"drills": True},
     }
     parameters["hosts"][0]["slave"] = {**MYSQL_OFFER}
     if not real_mesos:  # the double of the slave reads no cgroups

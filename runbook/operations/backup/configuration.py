@@ -30,6 +30,7 @@ from runbook.operations.backup.links import (
     is_below,
     list_data_directories,
 )
+from runbook.operations.backup.newer_settings import find_newer_setting
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.start_files import start_files
 from runbook.remote.diff import before_after, compare_values, unified_diff
@@ -296,6 +297,9 @@ class ConfigurationPart(RestorablePart):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif wanted == present:  # zoo.cfg differed only in what it keeps
                 continue
+            elif present and (setting := find_newer_setting(path, wanted.content, present.content)):
+                text = f"{path} is left alone: {setting} in it has changed; to get the saved one, move the file away"
+                notes.append(Note.warning(text))
             elif host.read_only:
                 text = f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
                 notes.append(Note.warning(text))

@@ -6,7 +6,7 @@ rolled back. If the action waited for the deployment to end, it would block the 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,10 +14,12 @@ from runbook._util.concurrency import poll
 from runbook._util.wording import plural
 from runbook.errors import AppLocked, StepFailed
 from runbook.events import Note, emit_note
+from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.deployments import CHANGE
 from runbook.services.marathon.apps.diagnose import explain_lock, slaves_of
+from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.recovery import KILL
 from runbook.services.marathon.apps.rollback import rollback_transitions
 from runbook.services.marathon.apps.shared_data import DataWriters
@@ -45,6 +47,10 @@ class _BoardStep(ApiStep[Marathon, State]):
         """Return the change, with a gate for any app data at risk. Raises StepFailed like `DataWriters.beside`."""
         writers = DataWriters(self.site, [item.desired for item in transitions if item.desired])
         return guarded(change, self.site, *map(writers.beside, transitions))
+
+    def _require_startable(self, client: Marathon, name: str) -> Sequence[Precondition]:
+        """Return the preconditions for starting tasks of an app."""
+        return tuple(require_whole_data(self.site, client, client.app(name)))
 
     def _note_deployment(self, deployment: str | None) -> None:
         """Record the deployment that carries out the change."""
@@ -93,6 +99,11 @@ class Scale(_BoardStep[App | None]):
         change = Change(summary, diff, gate=CHANGE, consequence=consequence, evidence=tasks)
         return self._add_data_gate(change, AppTransition.scaling(state, self.instances))
 
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        if self.instances <= client.app(self.app)["instances"]:
+            return ()
+        return self._require_startable(client, self.app)
+
     def apply(self, client: Marathon, change: Change) -> AppChange:
         return self._start_deployment(client, lambda: client.scale(self.app, self.instances))
 
@@ -121,6 +132,9 @@ class Restart(_BoardStep[App | None]):
         summary, tasks = f"replace {plural(len(ids), 'task')}", named_tasks(state["tasks"], self.site)
         change = Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
         return self._add_data_gate(change, AppTransition(state, state))
+
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        return self._require_startable(client, self.app)
 
     def apply(self, client: Marathon, change: Change) -> AppChange:
         return self._start_deployment(client, lambda: client.restart(self.app))

@@ -144,7 +144,7 @@ def why_off(site: Site, is_requested: bool) -> str:
     """Return why drills are switched off for this run; an empty text if they are on."""
     if site.improvements.drills or is_requested:
         return ""
-    return "improvements.drills is false; an apply with --active-checks runs the drill"
+    return "drills were not requested, with improvements.drills or --active-checks"
 
 
 def distinct_settings(site: Site, role: DaemonRole) -> list[str]:

@@ -16,7 +16,7 @@ from runbook.services.marathon.daemon.checks import join_times, views_of
 from runbook.services.marathon.definitions import App, app_of
 from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
-from runbook.site.app_chapters import own_apps
+from runbook.site.app_chapters import is_demonstration, own_apps
 
 _ROLLBACKS = 5
 """Each takes several requests."""
@@ -83,8 +83,9 @@ def capacity(cluster: ClusterReading) -> ClusterCapacity:
 
 
 def declared_instances(site: Site) -> dict[str, int]:
-    """Return the least number of instances of the own apps and of MySQL, by key."""
-    declared = {key: app_of(site, key).get("instances") or 0 for key in own_apps(site)}
+    """Return the least number of instances of the own apps and of MySQL, by key. No demonstration is needed."""
+    needed = (key for key in own_apps(site) if not is_demonstration(key, site.apps[key]))
+    declared = {key: app_of(site, key).get("instances") or 0 for key in needed}
     if site.mysql.image in site.images:
         declared[site.mysql.app] = site.mysql.instances
     return declared

@@ -12,7 +12,7 @@ from runbook.causes.areas import with_needs
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError
 from runbook.findings import Findings
-from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, CheckResult, check
+from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
@@ -29,7 +29,7 @@ from runbook.services.mysql import checks, diagnose, logins, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.deployment import DeployedMySql
-from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at, why_untestable
+from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, why_untestable
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
 from runbook.site.mysql_additions import is_published
@@ -112,7 +112,10 @@ class MySql(ChapterWithApps):
 
     @section("6.4.1", "Clients")
     def check_clients(self) -> CheckResult:
-        """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data."""
+        """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data.
+
+        No account of their users may have another password.
+        """
         return self._check_server(
             "clients here and in the container see the same databases",
             self._compare_clients,
@@ -136,23 +139,21 @@ class MySql(ChapterWithApps):
         return self._make_client_table(lambda: tables.connection_table(self.site, Placement.find(self.site)))
 
     @section("6.4 durability", "The data outlives the container")
-    def run_crash_drill(self, again: bool = False) -> CheckResult | ApplyResult | Table:
+    def run_crash_drill(self, again: bool = False) -> CheckResult | ApplyResult:
         """6.4: write a row, kill the container behind the gate `kill-task`, and read the row from the next container.
 
-        If a row of an earlier rollout proves this for the app as configured, nothing is killed unless `again` or
-        `active_checks` is set. A refused gate skips the test. Modes `plan` and `verify` only read the rows. Raises
-        CheckFailed, also if the server might not restart on its data.
+        It runs with `improvements.drills`, once for the app's parameters, and with `again` or `active_checks`. A
+        refused gate skips it. Raises CheckFailed, also if the server might not restart on its data.
         """
         is_requested = again or self.repeats_drills
         if reason := why_off(self.site, is_requested) or self._why_no_clients() or why_untestable(self.site):
             return self.check(DURABILITY, lambda: CheckOutcome.not_applicable(reason))
         test = DurabilityTest(self.hosts(), is_requested)
+        if reason := test.drill.why_not_due():
+            return self.check(DURABILITY, lambda: CheckOutcome.not_evaluated(reason, routine=test.drill.has_passed))
         if self.mode is not Mode.APPLY:
-            test.review()
-            return if_available(self.mode, lambda: tables.proofs_table(rows_at(self.site, Placement.find(self.site))))
+            return test.review()
         place = Placement.find(self.site)
-        if (row := test.earlier_proof(place)) is not None:
-            return check(DURABILITY, lambda: checks.proved_earlier(row, place))
         if not self.hosts().targets.include(place.host):
             return skipped(self.mode, place.host, STEP, NOT_SELECTED)
         try:
@@ -161,7 +162,7 @@ class MySql(ChapterWithApps):
             return skipped(
                 self.mode, place.host, STEP, f"gate '{KILL}' was not approved: nothing was written or killed"
             )
-        return test.perform(approved, self.directory.name)
+        return test.drill.conduct(lambda: test.perform(approved, self.directory.name))
 
     @section(OWN_APPS, TITLE)
     def deploy_own_apps(self) -> ApplyResult:
@@ -230,7 +231,12 @@ class MySql(ChapterWithApps):
     def _compare_clients(self) -> CheckOutcome:
         if reason := self._why_no_clients():
             return CheckOutcome.not_applicable(reason)
-        return checks.agreement(self.site, self._query_clients())
+        outcome = checks.agreement(self.site, self._query_clients())
+        if outcome.holds and (accounts := logins.list_other_passwords(self.site, Placement.find(self.site))):
+            text = f"another password than that of the parameters still works for {', '.join(accounts)}"
+            hint = f"as root, run ALTER USER {accounts[0]} IDENTIFIED BY '…' for each of them, or DROP USER"
+            return CheckOutcome(False, text, outcome.table, hint, final=True)
+        return outcome
 
     def _make_client_table(self, make: Callable[[], Table]) -> Table:
         if reason := self._why_no_clients():

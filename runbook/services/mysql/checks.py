@@ -5,15 +5,15 @@ ports, volumes and parameters, and with the task's sandbox (src/docker/docker.cp
 options are drift: they come from a `docker update`, or from a container started by hand under the task's name. The
 environment of the container never leaves the host.
 
-Durability is proved by a row that is written before a container is killed, and read from the next one. The rows are in
-`runbook_proof`, a table of the runbook in the app's database; no other table is read or written.
+Durability is proved by a row that is written before a container is killed, and read from the next one. The row is in
+the database `runbook_drill`, which exists only meanwhile.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
 import pandas as pd
@@ -34,7 +34,7 @@ from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import UNFINISHED
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
-from runbook.site.mysql_additions import base
+from runbook.site.mysql_additions import base, pick_server_port
 from runbook.site.mysql_definition import server_mapping
 from runbook.steps.container_drift import unrequested
 from runbook.views.cells import NO_COUNT, TIME, Cell, time_cell
@@ -70,9 +70,7 @@ class Placement:
         """Return the place of the newest running task in `tasks` (`placed_tasks`). Raises NotReady if none runs."""
         name = app_id(site.mysql.app)
         listed = list(map(MarathonTask.of, tasks))
-        mapping = server_mapping(base(site.mysql), site.mysql.container_port)
-        index = int(mapping[-1]) if mapping else None
-        running = [task for task in listed if task.runs and (index is None or task.ports)]
+        running = [task for task in listed if task.runs and pick_server_port(site.mysql, task.ports) is not None]
         if not running:
             others = ", ".join(f"{task.id} is {task.state}" for task in listed)
             error = NotReady(
@@ -83,9 +81,8 @@ class Placement:
             raise error
         task = max(running, key=lambda task: seconds(task.started_at) or 0.0)
         address = next((host.address for host in site.hosts if host.name == task.host), task.host)
-        port = site.mysql.container_port
-        if index is not None:
-            port = task.ports[min(index, len(task.ports) - 1)]  # the task may run a definition with fewer ports
+        port = pick_server_port(site.mysql, task.ports)
+        assert port is not None
         return cls(task.id, task.host, address, port, task.state)
 
     def __str__(self) -> str:
@@ -94,14 +91,6 @@ class Placement:
     def server(self, site: Site) -> MySqlServer:
         """Return the server at this place."""
         return MySqlServer(self.address, self.port, app_id(site.mysql.app))
-
-
-def configured_at(site: Site) -> datetime:
-    """Return when the app got its current configuration (UTC); scaling and restarts do not change it."""
-    with Marathon.of(site) as marathon:
-        app = marathon.app(site.mysql.app)
-    stamp = (app.get("versionInfo") or {}).get("lastConfigChangeAt") or app["version"]
-    return datetime.fromisoformat(stamp).astimezone(UTC).replace(tzinfo=None)
 
 
 def runs(hosts: Hosts) -> CheckOutcome:
@@ -279,9 +268,10 @@ def _report_failed_clients(errors: Mapping[str, RunbookError], asked: int, table
 
 # whether the data outlives its container
 
-TABLE = "runbook_proof"
+DRILL = "runbook_drill"
+_TABLE = f"{DRILL}.proof"
 _CREATE = f"""\
-CREATE TABLE IF NOT EXISTS `{TABLE}` (
+CREATE TABLE IF NOT EXISTS {_TABLE} (
   `record` VARCHAR(190) NOT NULL PRIMARY KEY,
   `written` DATETIME NOT NULL,
   `task` VARCHAR(255) NOT NULL
@@ -299,36 +289,24 @@ class ProofRow:
 
 def write_row(session: MySqlSession, record: str, task: str) -> ProofRow:
     """Write the row of a record, or replace it, and return it as read from the server."""
+    session.rows(f"CREATE DATABASE IF NOT EXISTS {DRILL}")
     session.rows(_CREATE)
-    session.rows(f"REPLACE INTO `{TABLE}` (`record`, `written`, `task`) VALUES (%s, UTC_TIMESTAMP(), %s)", record, task)
+    session.rows(f"REPLACE INTO {_TABLE} (`record`, `written`, `task`) VALUES (%s, UTC_TIMESTAMP(), %s)", record, task)
     return next(row for row in read_rows(session) if row.record == record)
 
 
 def read_rows(session: MySqlSession) -> list[ProofRow]:
     """Return all rows, the oldest first; none if the table does not exist."""
     try:
-        rows = session.rows(f"SELECT `record`, `written`, `task` FROM `{TABLE}` ORDER BY `written`, `record`")
+        rows = session.rows(f"SELECT `record`, `written`, `task` FROM {_TABLE} ORDER BY `written`, `record`")
     except NotFound:
         return []
     return [ProofRow(*row) for row in rows]
 
 
-def earlier_proof(rows: Iterable[ProofRow], task: str, configured: datetime) -> ProofRow | None:
-    """Return the last row that proves durability for the app's current configuration, or None.
-
-    Such a row was written after the last configuration change (`configured`, in UTC) and before the current task
-    (`task`) took over.
-    """
-    proofs = [row for row in rows if row.task != task and row.written > configured]
-    return proofs[-1] if proofs else None
-
-
-def proved_earlier(row: ProofRow, place: Placement) -> CheckOutcome:
-    """Return the outcome of the durability check if the task at `place` still has the row of an earlier rollout."""
-    table = pd.DataFrame({"": ["before", "after"], "task": [row.task, place.task]})
-    table["row, written (UTC)"] = pd.Series([time_cell(row.written)] * 2, dtype=object)
-    text = f"the row of {row.record}, written while {row.task} ran, is present at {place}; nothing was killed this time"
-    return CheckOutcome(True, text, table)
+def drop_rows(session: MySqlSession) -> None:
+    """Drop the database of the rows."""
+    session.rows(f"DROP DATABASE IF EXISTS {DRILL}")
 
 
 def outlived(

@@ -34,6 +34,18 @@ if "$program" --no-defaults --help | grep -q set-gtid-purged; then set -- --set-
 exec "$program" --no-defaults --protocol=TCP --host=127.0.0.1 --default-character-set=utf8mb4 \\
   --max-allowed-packet=1G "$@"
 """
+_LINK = """\
+cd "$1" || exit 1
+while IFS= read -r pattern; do
+  for file in $pattern; do
+    [ -f "$file" ] || continue
+    kept=${file%%/*}.${file#*/}.$2
+    # A link needs neither room nor readable blocks. A database on another file system can only be copied.
+    [ -e "$kept" ] || ln -L -- "$file" "$kept" 2>/dev/null || cp -p -- "$file" "$kept" || exit 1
+    echo "$kept"
+  done
+done
+"""
 
 
 def find_data_directory(container: ContainerDetails | None) -> str:
@@ -92,6 +104,19 @@ class ContainedServer:
     def copy_file(self, source: str, target: str) -> None:
         """Copy a file in the container, with its owner, unless `target` exists. The caller holds the host's lock."""
         write_stream(self.session, self.copy_script(source, target), (), f"create {target}", exclusive=False)
+
+    def link_files(self, directory: str, patterns: Sequence[str], suffix: str) -> list[str]:
+        """Link each file `DATABASE/NAME` that matches a pattern as `DATABASE.NAME.suffix`, and return the new names.
+
+        `directory` is the data directory in the container. The caller holds the host's lock.
+        """
+        lines = [f"{pattern}\n".encode() for pattern in patterns]
+        script = self.link_script(directory, suffix)
+        return write_stream(self.session, script, lines, "keep the files of unsaved tables", exclusive=False).split()
+
+    def link_script(self, directory: str, suffix: str) -> str:
+        """Return the sh text of `link_files`."""
+        return f"docker exec -i {quote(self.container)} sh -c {quote(_LINK)} sh {quote(directory)} {quote(suffix)}\n"
 
     def copy_script(self, source: str, target: str) -> str:
         """Return the sh text of `copy_file`."""

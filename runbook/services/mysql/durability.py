@@ -6,9 +6,10 @@
 from __future__ import annotations
 
 import time
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property
 
 import pandas as pd
 
@@ -20,8 +21,10 @@ from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import MAIN, quote
 from runbook.secrets import mask
+from runbook.services.common.drills import RememberedDrill
 from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped
 from runbook.services.marathon.apps.data import AppTransition
@@ -31,11 +34,11 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import app_id, tied_to
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
-from runbook.services.mysql.client import Account
-from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.client import Account, MySqlSession
+from runbook.services.mysql.host import DataHost, MySqlContainer
 from runbook.services.mysql.steps import DATA, data_host, mysql_app, slave_hostname
 from runbook.site import Site
-from runbook.site.schema import MYSQL_SYSTEM_DATABASES
+from runbook.site.apps import masked_app
 
 DURABILITY = "a row outlives the container in which it was written"
 RECOVERY = 180.0
@@ -43,37 +46,29 @@ RECOVERY = 180.0
 STEP = "docker kill of MySQL"
 
 
-def rows_at(site: Site, place: Placement) -> list[ProofRow]:
-    """Read the rows that prove durability from the server at `place`."""
-    with place.server(site).session(Account.of_app(site), site.mysql.database) as session:
-        return checks.read_rows(session)
-
-
 def why_untestable(site: Site) -> str:
     """Return why the app of the parameters cannot be tested; empty if it can."""
     app = mysql_app(site)
     if site.mysql.volume is None or not tied_to(app):
         return "a kill could lose the data: mysql.definition lacks a volume on the host, or a hostname constraint"
-    if site.mysql.database is None or site.mysql.database.lower() in MYSQL_SYSTEM_DATABASES:
-        return "mysql.database names no database for the test's row"
     return ""
 
 
 @dataclass(frozen=True)
 class DurabilityTest:
-    """The test on the site of `hosts`. With `again`, the row of an earlier rollout does not count as a proof."""
+    """The test on the site of `hosts`. With `again`, it is due although it has passed before."""
 
     hosts: Hosts
     again: bool = False
 
-    def earlier_proof(self, place: Placement) -> ProofRow | None:
-        """Return the row that makes a kill unnecessary, or None."""
-        if self.again:
-            return None
-        return checks.earlier_proof(rows_at(self._site, place), place.task, checks.configured_at(self._site))
+    @cached_property
+    def drill(self) -> RememberedDrill:
+        """Its last result, which counts until the app's parameters change."""
+        host = self.hosts.only(data_host(self._site).name)
+        return RememberedDrill(host, DURABILITY, masked_app(mysql_app(self._site)), self.again)
 
-    def review(self) -> None:
-        """In plan and verify mode: record the earlier proof, or else that the test is skipped.
+    def review(self) -> ApplyResult:
+        """In plan and verify mode: record that the test is skipped.
 
         A plan also records the gate that its apply will meet. That names no task if the server is still to be deployed.
         """
@@ -81,20 +76,15 @@ class DurabilityTest:
         try:
             with Marathon.of(self._site) as marathon:
                 _, differences = marathon.compare(mysql_app(self._site, slave_hostname(self._site)))
-            is_redeployed = bool(differences) and self.hosts.targets.selected is None  # `--hosts` skips deployments
-            place = None if is_redeployed else Placement.find(self._site)
-            row = place and self.earlier_proof(place)
-        except RunbookError:  # before the first rollout; the table of the section shows the error
-            place = row = None
-        if place and row:
-            check(DURABILITY, partial(checks.proved_earlier, row, place), mode=mode)
-            return
+            place = None if differences else Placement.find(self._site)
+        except RunbookError:  # before the first rollout
+            place = None
         if mode is Mode.PLAN and self.hosts.targets.include(host):
             self._test_row.foresee(mode)
             self._test_kill.foresee(mode)
             request = self._build_request_at(place) if place else self._build_request_before_deployment()
             self.hosts.approval.foresee(request.name, request.question, request.evidence)
-        skipped(mode, host, STEP, "the test kills the server and runs in mode apply only", routine=True)
+        return skipped(mode, host, STEP, "the test kills the server and runs in mode apply only", routine=True)
 
     def approved_place(self) -> Placement:
         """Check that MySQL would restart on its data, ask at the gate `kill-task`, and return the server's place.
@@ -118,13 +108,32 @@ class DurabilityTest:
         return approval.agree(Mode.APPLY, find, requests)
 
     def perform(self, place: Placement, record: str) -> CheckResult:
-        """Write the row of `record`, kill the container at `place`, and check that the next container has the row."""
+        """Write the row of `record`, kill the container at `place`, and check that the next container has the row.
+
+        The row's database is dropped afterwards, also after a failure.
+        """
         container = DataHost.ask(self.hosts).of_task(place.task)
         place = replace(place, container=container.short)
         begin_change(place.host, STEP)
-        server, account = place.server(self._site), Account.of_app(self._site)
-        with server.session(account, self._site.mysql.database) as session, self._test_row.writing():
-            written = checks.write_row(session, record, place.task)
+        try:
+            with self._open_session(place) as session, self._test_row.writing():
+                written = checks.write_row(session, record, place.task)
+            return self._kill_and_check(place, container, written)
+        finally:
+            self._drop_row()
+
+    def _drop_row(self) -> None:
+        """Drop the database of the row. A failure only warns, so that it hides no earlier error."""
+        try:
+            with self._open_session(Placement.find(self._site)) as session:
+                checks.drop_rows(session)
+        except RunbookError as error:
+            emit_note(Note.warning(f"the database {checks.DRILL} stays until the next drill: {error.message}"))
+
+    def _open_session(self, place: Placement) -> AbstractContextManager[MySqlSession]:
+        return place.server(self._site).session(Account.root(self._site))
+
+    def _kill_and_check(self, place: Placement, container: MySqlContainer, written: ProofRow) -> CheckResult:
         began = time.monotonic()
         event = f"docker kill {place.container} on {place.host} at {datetime.now(UTC):%H:%M:%S} UTC"
         script = f"{note_kill(place.task)}{MAIN}docker kill {quote(container.id)}"
@@ -145,7 +154,8 @@ class DurabilityTest:
             if current.task == place.task:
                 text = f"{event}; Marathon has not started another task yet"
                 return CheckOutcome(False, text, hint="see the diagnosis")
-            rows = rows_at(self._site, current)
+            with self._open_session(current) as session:
+                rows = checks.read_rows(session)
             after = replace(current, container=DataHost.ask(self.hosts).of_task(current.task).short)
             return checks.outlived(f"{event}; {time.monotonic() - began:.0f} s later", written, place, after, rows)
 
@@ -175,7 +185,7 @@ class DurabilityTest:
 
     @property
     def _test_row(self) -> ActiveCheck:
-        return ActiveCheck("mysql", checks.TABLE, f"a row in {self._site.mysql.database}.{checks.TABLE}, which stays")
+        return ActiveCheck("mysql", checks.DRILL, f"temporary database {checks.DRILL}")
 
     @property
     def _test_kill(self) -> ActiveCheck:

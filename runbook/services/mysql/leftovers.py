@@ -1,15 +1,20 @@
-"""The working data of a restore in the server: staging databases, and the list of the items that it replaces."""
+"""The working data of a restore in the server: staging databases, raised settings, and the items that it replaces."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from runbook.errors import RunbookError
 from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.items import STAGING, UNFINISHED, SqlItem, digest_of
 
 _LIST = f"{UNFINISHED}.items"
+_LIFTED = re.compile(rf"{STAGING}(max_allowed_packet|log_bin_trust_function_creators)_(\d+)_(\d+)")
+"""An empty database that names a global variable, its usual value and its raised one. It outlasts a killed restore."""
 
 
 @dataclass(frozen=True)
@@ -40,8 +45,41 @@ def hidden(table: SqlItem) -> SqlItem:
     return table._replace(name=STAGING + digest_of(table.name)[:12])
 
 
+@contextmanager
+def lifted(console: SqlConsole, name: str, needed: int) -> Iterator[None]:
+    """Set the server's global variable `name` to at least `needed` within the context, and reset it afterwards."""
+    _reset_globals(console)
+    usual = _read_global(console, name)
+    if usual >= needed:
+        yield
+        return
+    try:
+        console.rows(f"CREATE DATABASE {STAGING}{name}_{usual}_{needed};\nSET GLOBAL {name} = {needed};")
+        yield
+    except BaseException:
+        with suppress(RunbookError):  # the first error is the cause, and the next restore resets it too
+            _reset_globals(console)
+        raise
+    _reset_globals(console)
+
+
+def _reset_globals(console: SqlConsole) -> None:
+    """Reset each variable that a restore has raised, unless a restart or a person has changed it since."""
+    for match in filter(None, map(_LIFTED.fullmatch, RestoreLeftovers.read(console).staging)):
+        name, usual, raised = match.groups()
+        if _read_global(console, name) == int(raised):
+            console.rows(f"SET GLOBAL {name} = {usual};")
+        console.rows(SqlItem("database", match[0]).drop)
+
+
+def _read_global(console: SqlConsole, name: str) -> int:
+    [[value]] = console.rows(f"SELECT @@GLOBAL.{name} + 0;")
+    return int(value)
+
+
 def drop_staging(console: SqlConsole) -> None:
-    """Drop all staging databases, and first the hidden tables, which exist only beside those."""
+    """Reset raised variables, and drop all staging databases. The hidden tables, which exist only beside those, too."""
+    _reset_globals(console)
     databases = RestoreLeftovers.read(console).staging
     if not databases:
         return

@@ -5,6 +5,9 @@ The image sets users and passwords only in an empty data directory, so no restar
 
 from __future__ import annotations
 
+import hashlib
+import re
+
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.presence import Presence, presence_of
@@ -19,6 +22,7 @@ from runbook.site import Site
 from runbook.site.mysql_additions import is_published
 
 CLAIM = "no running MySQL refuses the passwords"
+_NATIVE_HASH = re.compile(r"\*[0-9A-F]{40}")
 
 
 def precondition(site: Site) -> Precondition:
@@ -53,6 +57,30 @@ def not_refused(site: Site) -> CheckOutcome:
     if Account.of_app(site).user == "root":
         return CheckOutcome(True, f"root logs in at {place}")
     return CheckOutcome(True, f"root and {site.mysql.user} log in at {place}")
+
+
+def list_other_passwords(site: Site, place: Placement) -> list[str]:
+    """Return the accounts of root and `mysql.user` that have another password than the parameters. Raises ServiceError.
+
+    A user has an account for each client address, and a login tries only one. The salted hashes of MySQL 8 cannot be
+    compared. Source: 'Native Pluggable Authentication' of MySQL 5.7.
+    """
+    accounts = []
+    with place.server(site).session(Account.root(site)) as session:
+        for account in {item.user: item for item in (Account.root(site), Account.of_app(site))}.values():
+            digest = hashlib.sha1(account.password.reveal().encode()).digest()
+            expected = f"*{hashlib.sha1(digest).hexdigest().upper()}"
+            for host, *values in session.rows("SELECT * FROM mysql.user WHERE user = %s", account.user):
+                hashes = {text for text in map(_decode, values) if _NATIVE_HASH.fullmatch(text)}  # the column varies
+                if hashes and expected not in hashes:
+                    accounts.append(f"'{account.user}'@'{_decode(host)}'")
+    return accounts
+
+
+def _decode(value: object) -> str:
+    if isinstance(value, bytes):
+        return value.decode(errors="replace")
+    return str(value)
 
 
 def _find_server_on_data(site: Site) -> Placement | None:

@@ -35,7 +35,7 @@ def make_droppable(console: SqlConsole, orphan: SqlItem, model: SqlItem) -> None
     """Give an orphan a copy of the .frm file of `model`, a table of InnoDB. Raises StepFailed."""
     [[directory]] = console.rows("SELECT @@datadir;")
     source, target = (
-        f"{directory}{_encode_file_name(item.database)}/{_encode_file_name(item.name)}.frm" for item in (model, orphan)
+        f"{directory}{encode_file_name(item.database)}/{encode_file_name(item.name)}.frm" for item in (model, orphan)
     )
     console.server.copy_file(source, target)
 
@@ -48,5 +48,6 @@ def _decode_file_name(file_name: str) -> str:
     return re.sub(r"@(....)", lambda match: chr(int(match[1], 16)), file_name)
 
 
-def _encode_file_name(sql_name: str) -> str:
+def encode_file_name(sql_name: str) -> str:
+    """Return the name of a table's files or a database's directory."""
     return re.sub(r"[^A-Za-z0-9_]", lambda match: f"@{ord(match[0]):04x}", sql_name)

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 import pandas as pd
 
 from runbook.services.marathon.definitions import app_id, field_values
-from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow
+from runbook.services.mysql.checks import ClientAnswer, Placement
 from runbook.services.mysql.client import MySqlCatalog
 from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
 from runbook.site.apps import masked_app
-from runbook.views.cells import flag_cell, time_cell
+from runbook.views.cells import flag_cell
 from runbook.views.tables import Table
 
 
@@ -63,12 +63,3 @@ def connection_table(site: Site, place: Placement) -> Table:
     ]
     frame = pd.DataFrame([row for row in rows if row[1]], columns=["for", "value", "note"])
     return Table(frame, "settings for external clients, until the task is restarted", states=("note",))
-
-
-def proofs_table(rows: Iterable[ProofRow]) -> Table:
-    """Show the rows that earlier rollouts wrote to prove durability."""
-    columns = ["record", "written (UTC)", "task that ran then"]
-    frame = pd.DataFrame(
-        [(row.record, time_cell(row.written), row.task) for row in rows], columns=columns, dtype=object
-    )
-    return Table(frame, "rows of earlier rollouts; only mode apply writes a row and kills a container")

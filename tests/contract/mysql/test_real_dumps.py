@@ -28,11 +28,14 @@ from runbook.operations.backup.database import saving as database_saving
 from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import Secret
 from runbook.services.mysql import console, rows
+from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.leftovers import lifted
+from runbook.services.mysql.logins import list_other_passwords
 from runbook.services.mysql.orphans import orphaned_tables
 from runbook.store import Identities, Store
-from tests.support.programs.mysql_bench import OPTIONS, Bench
+from tests.support.programs.mysql_bench import OPTIONS, ROOT, Bench
 from tests.support.running.backup_parts import restored, saved, summaries
 from tests.support.samples.drawn_schemas import DrawnSchema
 
@@ -726,3 +729,45 @@ def test_table_with_rows_stays_if_the_saved_remote_one_cannot_be_created(empty: 
     empty.sql("DROP TABLE d.t", "DROP SERVER far", "CREATE TABLE d.t (a INT)", "INSERT INTO d.t VALUES (1)")
     assert "the present one is kept" in empty.restore(backup)["table d.t"]
     assert empty.sql("SELECT a FROM d.t") == [(1,)]
+
+
+@on_5_7
+def test_files_that_no_dump_can_save_outlast_the_restore(empty: Bench) -> None:
+    empty.sql("CREATE DATABASE `a-b`", "USE `a-b`")
+    for name in ("orders", "écrits"):
+        empty.sql(f"CREATE TABLE `a-b`.`{name}` (note CHAR(20)) ENGINE = MyISAM")
+    before, backup = empty.contents(), empty.save()
+    empty.sql(*(f"INSERT INTO `a-b`.`{name}` VALUES ('paid later')" for name in ("orders", "écrits")), "FLUSH TABLES")
+    data = empty.mysqld.files()
+    [lost], [corrupt] = data.glob("a@002db/*crits.frm"), data.glob("a@002db/orders.frm")
+    lost.unlink()
+    corrupt.write_bytes(b"x" * 1024)
+    restored(empty.part(), backup)
+    assert empty.changed_since(before) == {}
+    assert [b"paid later" in path.read_bytes() for path in data.glob("*.MYD.before-restore-*")] == [True, True]
+
+
+@pytest.mark.parametrize("since", [None, 8 << 20], ids=["untouched", "changed by a person"])
+def test_the_next_restore_resets_what_a_killed_one_has_raised(bench: Bench, since: int | None) -> None:
+    backup, usual = bench.save(), bench.sql("SELECT @@GLOBAL.max_allowed_packet")
+    with console.SqlConsole(lambda: ContainedServer.of(bench.hosts)) as session:
+        killed = lifted(session, "max_allowed_packet", 512 << 20)
+        killed.__enter__()
+    try:
+        if since:
+            bench.sql(f"SET GLOBAL max_allowed_packet = {since}")
+        assert summaries(restored(bench.part(), backup)) == {"leftovers of an interrupted restore": "present"}
+        assert bench.sql("SELECT @@GLOBAL.max_allowed_packet") == ([(since,)] if since else usual)
+    finally:
+        bench.sql(f"SET GLOBAL max_allowed_packet = {usual[0][0]}")
+
+
+@pytest.mark.parametrize("flavor", ["5.7", "mariadb"], indirect=True)
+def test_an_account_that_keeps_its_old_password_is_named(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Account, "root", lambda site: ROOT)
+    monkeypatch.setattr(Account, "of_app", lambda site: Account("reader", Secret("new")))
+    place = Placement("mysql.1", "node1", "127.0.0.1", empty.mysqld.port, "healthy")
+    empty.sql("CREATE USER reader IDENTIFIED BY 'new'", "CREATE USER reader@localhost IDENTIFIED BY 'old'")
+    assert list_other_passwords(empty.hosts.site, place) == ["'reader'@'localhost'"]
+    empty.sql("ALTER USER IF EXISTS reader@localhost IDENTIFIED BY 'new'")
+    assert list_other_passwords(empty.hosts.site, place) == []

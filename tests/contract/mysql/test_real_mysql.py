@@ -176,7 +176,8 @@ def test_hint_for_a_refused_account_helps(mysqld: Mysqld, fault: str, hint: str,
 
 @pytest.mark.long(part="servers")
 def test_row_outlives_a_killed_server(mysqld: Mysqld) -> None:
-    with at(mysqld).session(USER, DATABASE) as session:
+    with at(mysqld).session(ROOT) as session:
+        before_drill = session.catalog(DATABASE)
         assert checks.read_rows(session) == []
         written = checks.write_row(session, "a-record", "mysql.1")
     mysqld.kill()
@@ -185,8 +186,10 @@ def test_row_outlives_a_killed_server(mysqld: Mysqld) -> None:
             from_here(mysqld, USER)
     finally:
         mysqld.start()
-    with at(mysqld).session(USER, DATABASE) as session:
+    with at(mysqld).session(ROOT) as session:
         rows = checks.read_rows(session)
+        checks.drop_rows(session)
+        assert session.catalog(DATABASE) == before_drill
     before, after = (Placement(task, "a", "127.0.0.1", mysqld.port, "healthy") for task in ("mysql.1", "mysql.2"))
     assert checks.outlived("killed;", written, before, after, rows).holds
 

@@ -136,6 +136,10 @@ def site_of(port: int) -> Site:
     return Site.parse(parameters(port), Path("test.yml"))
 
 
+DRILLS = "improvements: {drills: true}\n"
+"""A line for `parameters` that requests the drills."""
+
+
 def parameters(port: int) -> str:
     """Return the parameters of the site."""
     roles = "[zookeeper, mesos_master, mesos_slave, docker, marathon]"

@@ -530,6 +530,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "query of MySQL": server.ping_script(),
         "dump": server.dump_script(SqlItem("table", "x", "y")),
         "copy of a .frm file": with_input(server.copy_script("/a b.frm", "/c.frm")),
+        "links to files of tables": with_input(server.link_script("/a b", "before")),
         "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "free space of MySQL": server.free_script("/var/lib/mysql"),

@@ -414,7 +414,7 @@ CASES: dict[str, Case] = {
     "improvements.libprocess_ip": Case(False),
     "improvements.mysql_password_files": Case(False, apps),
     "improvements.mysql_health_check": Case(False, apps),
-    "improvements.drills": Case(False, of_site(lambda site: why_off(site, is_requested=False))),
+    "improvements.drills": Case(True, of_site(lambda site: why_off(site, is_requested=False))),
     "as_found": Case({"mesos_slave.work_dir": {"node1": "/tmp/slave"}}),
     "hosts.0.overrides": Case({"mesos.slave.work_dir": "/srv/slave"}),
     "hosts.0.read_only": Case(True, of_site(lambda site: [host.name for host in Hosts.of(site).selected()])),

@@ -7,11 +7,13 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
+from runbook._util.wording import first
 from runbook.errors import RunbookError
+from runbook.events import Note, emit_note
 from runbook.operations.backup.database.holding import HeldTables
 from runbook.operations.backup.database.plan import DatabasePlan
 from runbook.operations.backup.database.saved import SavedDatabase
-from runbook.operations.backup.database.staging import Staging, large_packets, lifted
+from runbook.operations.backup.database.staging import Staging, large_packets
 from runbook.operations.backup.database.switch import TableSwitch
 from runbook.services.mysql.accounts import Accounts, grant, grants_on, read_accounts
 from runbook.services.mysql.binary_log import is_logging
@@ -19,8 +21,9 @@ from runbook.services.mysql.catalog import list_items
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
-from runbook.services.mysql.leftovers import drop_staging, mark_unfinished, staged
+from runbook.services.mysql.leftovers import drop_staging, lifted, mark_unfinished, staged
 from runbook.services.mysql.locks import VANISHED, lock_tables
+from runbook.services.mysql.table_files import keep_table_files
 from runbook.store.attempts import ItemChange
 
 
@@ -38,6 +41,7 @@ class DatabaseRestore:
     ) -> None:
         self._report = report
         self._corrupt: set[SqlItem] = set()  # tables that were dropped before the switch
+        self._examined: set[SqlItem] = set()  # tables whose files, if any, are kept
         self._find = find
         self._saved = saved
         self._console = SqlConsole(find, changes=True, whole_requests=True)
@@ -81,12 +85,23 @@ class DatabaseRestore:
         """Lock the plan's tables against all clients until `finish` has switched them. Raises SqlFailed."""
         with self._console as console, SqlConsole(self._find, whole_requests=True) as side:
             if self.plan.switches:
+                self._keep_unsaved_files()
                 self._lock_plan_tables()
                 console.is_pinned = True
             try:
                 yield HeldTables(console, side, self.plan)
             finally:
                 console.is_pinned = False
+
+    def _keep_unsaved_files(self) -> None:
+        """Keep any files of the plan's tables that the server does not list or cannot read, and name them in a note."""
+        plan, server = self.plan, self._console.server
+        tables = {item for item in plan.touched if item.kind == "table"} - self._examined
+        unsaved = {item for item in tables if item not in plan.current or plan.current[item].problem}
+        self._examined |= unsaved
+        if names := keep_table_files(self._console, unsaved):
+            text = f"files that no backup has are kept in {server.directory} on {server.session.name}"
+            emit_note(Note.warning(f"{text}, until you delete them: {first(names, 10)}"))
 
     def _lock_plan_tables(self) -> None:
         """Lock the plan's tables. If a corrupt table that the plan replaces prevents that, drop it and try again.

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from itertools import chain
 
-from runbook.errors import RunbookError
 from runbook.operations.backup.database.plan import DatabasePlan, row_difference
 from runbook.operations.backup.database.saved import SavedDatabase
 from runbook.services.mysql.catalog import ReferringKey
 from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import SEQUENCE, ItemState, SqlItem, creation_order, encoded, identifier
-from runbook.services.mysql.leftovers import staged
+from runbook.services.mysql.leftovers import lifted, staged
 from runbook.services.mysql.rows import LARGEST_PACKET, row_sum
 
 
@@ -73,25 +72,8 @@ def large_packets(console: SqlConsole, saved: SavedDatabase, tables: Iterable[Sq
     """Return a context in which the server's `max_allowed_packet` fits the longest statement of these tables."""
     longest = max(map(saved.longest, tables), default=0)
     # A row is longer as SQL. Statements of mariadb-dump have 1 MB before their longest line.
-    return lifted(console, "max_allowed_packet", min(longest + (2 << 20), LARGEST_PACKET))
-
-
-@contextmanager
-def lifted(console: SqlConsole, name: str, needed: int) -> Iterator[None]:
-    """Set the server's global variable `name` to at least `needed` within the context, and reset it afterwards."""
-    [[usual]] = console.rows(f"SELECT @@GLOBAL.{name} + 0;")
-    if int(usual) >= needed:
-        yield
-        return
-    reset = f"SET GLOBAL {name} = {usual};"
-    try:
-        console.rows(f"SET GLOBAL {name} = {needed};")
-        yield
-    except BaseException:
-        with suppress(RunbookError):  # the first error is the cause; a restart of the server resets it too
-            console.rows(reset)
-        raise
-    console.rows(reset)
+    needed = min(longest + (2 << 20), LARGEST_PACKET)
+    return lifted(console, "max_allowed_packet", needed - needed % 1024)  # as the server would round it
 
 
 def _create_missing_containers(console: SqlConsole, plan: DatabasePlan) -> dict[SqlItem, str]:

@@ -34,6 +34,7 @@ from runbook.services.marathon.apps.completeness import is_rolled_out, task_coun
 from runbook.services.marathon.apps.data import AppTransition, fingerprint, guarded
 from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock, slaves_of
 from runbook.services.marathon.apps.fit import Slaves
+from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.replacing import (
     REPLACE,
     record_start,
@@ -143,13 +144,24 @@ class AppStep(ApiStep[Marathon, State]):
         return replace(change, gate=CHANGE, consequence=consequence, evidence=named_tasks(current["tasks"], self.site))
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
-        """Ask Marathon again. Return a failing precondition if the change now concerns other data or tasks than
-        planned.
-        """
+        """Ask Marathon again. Return the conditions of a start, and that the change concerns the planned data."""
         current = client.find(self.name)
         if current is None:
-            return ()
+            return self._require_creatable(client)
         transition = self.transition(current)
+        return (*self._require_startable(client, transition), *self._require_as_planned(transition, change))
+
+    def _require_creatable(self, client: Marathon) -> Sequence[Precondition]:
+        """Return the preconditions for an app that Marathon lacks. Only some steps create it."""
+        return ()
+
+    def _require_startable(self, client: Marathon, transition: AppTransition) -> Sequence[Precondition]:
+        if transition.desired is None or not transition.starts:
+            return ()
+        return tuple(require_whole_data(self.site, client, transition.desired))
+
+    def _require_as_planned(self, transition: AppTransition, change: Change) -> Sequence[Precondition]:
+        """Return a failing precondition if the change now concerns other data or tasks than planned."""
         if change.observed or transition.gate is None:  # otherwise it is refused, whoever else writes
             transition = self._with_writers(transition)
         if transition.gate is None or change.observed == fingerprint([transition]):
@@ -317,6 +329,9 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
     def transition(self, current: App) -> AppTransition:
         desired = without_fields(self.app, ["instances"] if self.keep_instances else [])
         return AppTransition.between(current, desired)
+
+    def _require_creatable(self, client: Marathon) -> Sequence[Precondition]:
+        return self._require_startable(client, AppTransition.creating(self.app))
 
     def foreseen(self) -> Change:
         return self._plan_creation(AppTransition.creating(self.app))

@@ -81,7 +81,7 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     backup = saved(part, tmp_path / "store")
     assert part.compare(backup) == ()
     (etc / "mesos-master/max_slave_ping_timeouts").write_text("1\n")
-    (etc / "mesos-master/credentials").write_text("heron-under-ice\n")
+    (etc / "mesos-master/credentials").write_text("")
     (etc / "mesos-master/ip").chmod(0o666)
     (etc / "mesos-master/later").write_text("")
     (etc / "hdp/zoo.cfg").unlink()
@@ -98,11 +98,18 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     diffs = "".join(difference.diff for difference in plan.differences)
     assert "-1\n+9\n" in diffs
     assert "otter" not in diffs
-    assert "heron" not in diffs
     assert len(plan.requests[0].rows) == 7
     assert all(difference.waits for difference in plan.differences), "the steps have counted these changes"
     assert {name: (etc / name).read_text() for name in FILES} == FILES
     assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
+
+
+def test_a_changed_password_stays(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
+    backup = saved(part, tmp_path / "store")
+    (etc / "mesos-master/credentials").write_text("heron-under-ice\n")
+    plan = part.plan(backup)
+    assert plan.differences == ()
+    assert "credentials is left alone: a password or key in it has changed" in plan.notes[0]
 
 
 def test_a_later_rollback_does_not_bring_the_damage_back(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:

@@ -52,7 +52,7 @@ from runbook.services.registry.chapter import RegistryChapter
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
 from tests.support.doubles.drill_notes import keep_notes_in_memory
-from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
+from tests.support.doubles.marathon import DRILLS, FakeMarathon, marathon_site, parameters
 from tests.support.samples.marathon_answers import VERSION, task
 
 Json = dict[str, Any]
@@ -87,7 +87,7 @@ class Cluster:
     def open(
         self, mode: str, apps: Json | None, *, yes: bool = False, kind: Any = MarathonChapter, more: str = ""
     ) -> Any:
-        text = parameters(self.port).replace(", docker", f", docker{self.roles}")
+        text = parameters(self.port).replace(", docker", f", docker{self.roles}") + DRILLS
         self.file.write_text(text + ("" if apps is None else f"apps: {json.dumps(apps)}\n") + more)
         self.fake.asked.clear()
         self.chapter = kind.open(self.file, mode, yes)
@@ -113,6 +113,7 @@ class Cluster:
 def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Nothing is polled, every script succeeds, and there is one slave with 100 MB."""
     keep_notes_in_memory(monkeypatch)
+    monkeypatch.setenv("OWN_PASSWORD", "own-password")
     monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
     monkeypatch.setattr("runbook.services.marathon.apps.own_apps.slaves_of", lambda site: slaves(100))
@@ -159,9 +160,9 @@ def test_an_app_belongs_to_the_first_chapter_after_which_it_can_start(roles: str
 
 
 def test_the_id_alone_makes_no_demonstration() -> None:
-    assert own_apps(Site.parse(parameters(5), Path("site.yml"))) == {}
+    assert own_apps(Site.parse(parameters(5) + DRILLS, Path("site.yml"))) == {}
     apps = {"hello": app(), "centos-marathon": app(image="centos:7")}
-    site = Site.parse(parameters(5) + f"apps: {json.dumps(apps)}\n", Path("site.yml"))
+    site = Site.parse(parameters(5) + DRILLS + f"apps: {json.dumps(apps)}\n", Path("site.yml"))
     assert own_apps(site) == {"hello": "4", "centos-marathon": "5"}
 
 
@@ -188,7 +189,7 @@ def test_a_failed_app_stops_those_that_depend_on_it(cluster: Cluster, monkeypatc
         put(definition)
 
     monkeypatch.setattr(cluster.fake, "put", put_without_db)
-    with pytest.raises(ApplyFailed, match=r"(?s)/shop/db \(.*site.yml:7\).*did not end.*: /shop/api, /shop/web"):
+    with pytest.raises(ApplyFailed, match=r"(?s)/shop/db \(.*site.yml:8\).*did not end.*: /shop/api, /shop/web"):
         cluster.open("apply", SHOP).deploy_own_apps()
     assert cluster.statuses == {
         "/shop/db": "failed",

@@ -11,7 +11,7 @@ import pytest
 from runbook.errors import EndpointUnreachable, HostUnreachable, LoginRefused, NotFound, NotReady, RunbookError
 from runbook.services.marathon.tables import Task, with_host_names
 from runbook.services.mysql import checks
-from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow, agreement, earlier_proof, outlived, placed
+from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow, agreement, outlived, placed
 from runbook.services.mysql.client import MySqlCatalog
 from runbook.services.mysql.host import DataHost, MySqlContainer
 from tests.support.recorded.docker import CONTAINERS
@@ -217,29 +217,6 @@ def test_lost_row_ends_the_check(rows: list[ProofRow]) -> None:
     assert not outcome.holds
     assert outcome.final
     assert "mysql.volume" in str(outcome.hint)
-
-
-@pytest.mark.parametrize(
-    ("task", "configured", "row"),
-    [
-        ("mysql.2", datetime(2016, 8, 3), ROW),
-        ("mysql.1", datetime(2016, 8, 3), None),  # the container that wrote it still runs
-        ("mysql.2", datetime(2016, 8, 4), None),  # the app has changed since
-    ],
-)
-def test_earlier_row_counts_for_the_unchanged_app(task: str, configured: datetime, row: ProofRow | None) -> None:
-    assert earlier_proof([OLDER, ROW], task, configured) == row
-
-
-def test_earlier_proof_names_both_tasks() -> None:
-    outcome = checks.proved_earlier(ROW, AFTER)
-    assert outcome.holds
-    assert outcome.text == (
-        "the row of 20160803T073216Z-lab-1, written while mysql.1 ran, is present at node2:8291; "
-        "nothing was killed this time"
-    )
-    assert outcome.table is not None
-    assert list(outcome.table["task"]) == ["mysql.1", "mysql.2"]
 
 
 def test_a_running_task_without_a_health_check_is_placed() -> None:

@@ -217,7 +217,7 @@ def test_the_kill_of_the_durability_test_is_noted(
     hosts, notes = MagicMock(), []
     hosts.site.mysql.app = "mysql"
     hosts.only.return_value.run_recorded.return_value = {"node1": output}
-    for name in ("DataHost", "Account", "checks", "check", "begin_change"):
+    for name in ("DataHost", "Account", "checks", "check", "begin_change", "Placement"):
         monkeypatch.setattr(durability, name, MagicMock())
     durability.DataHost.ask.return_value.of_task.return_value = MagicMock(id="abcdef", short="abc")
     monkeypatch.setattr(
@@ -226,6 +226,7 @@ def test_the_kill_of_the_durability_test_is_noted(
     monkeypatch.setattr(durability, "emit_note", notes.append)
     DurabilityTest(hosts).perform(MagicMock(), "record")
     assert re.fullmatch(note, "\n".join(notes))
+    durability.checks.drop_rows.assert_called_once()
     states = [event["state"] for event in emitted if event.get("subject") == "/mysql"]
     assert states == (["begun", "done"] if output.ok else ["begun"])
 
@@ -249,13 +250,21 @@ def test_durability_that_was_not_tried_is_skipped(
     cluster: Cluster, open_chapter: Callable[..., MySql], mode: str, gates: list[str]
 ) -> None:
     cluster.marathon.apps.clear()
-    chapter = open_chapter(cluster.text(), mode)
+    chapter = open_chapter(cluster.text() + "improvements: {drills: true}\n", mode)
     chapter.run_crash_drill()
     events = list(journal.read(chapter.directory / journal.NAME))
     assert [event["name"] for event in events if event["event"] == "gate_expected"] == gates
     assert [event["status"] for event in events if event["event"] == "step"] == ["skipped"]
     tests = [event["subject"] for event in events if event["event"] == "active_check"]
-    assert tests == (["runbook_proof", "/mysql"] if mode == "plan" else [])
+    assert tests == (["runbook_drill", "/mysql"] if mode == "plan" else [])
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply"])
+def test_no_drill_runs_unless_it_is_requested(cluster: Cluster, open_chapter: Callable[..., MySql], mode: str) -> None:
+    chapter = open_chapter(cluster.text(), mode)
+    assert not chapter.run_crash_drill().outcome.applies
+    events = {event["event"] for event in journal.read(chapter.directory / journal.NAME)}
+    assert events.isdisjoint({"gate", "gate_expected", "active_check", "step"})
 
 
 def test_password_file_is_kept_while_the_app_names_it(cluster: Cluster) -> None:

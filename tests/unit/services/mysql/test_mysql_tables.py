@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-
 import pytest
 
 from runbook.errors import LoginRefused
 from runbook.services.mysql import tables
-from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow
+from runbook.services.mysql.checks import ClientAnswer, Placement
 from runbook.services.mysql.client import MySqlCatalog
 from tests.support.samples.mysql_site import PASSWORD, SECRETS, site
 
@@ -41,9 +39,3 @@ def test_connection_shows_references_and_no_passwords(monkeypatch: pytest.Monkey
     outside = tables.connection_table(site(), Placement("mysql.1", "node2", "198.51.100.12", 31000, "healthy"))
     notes = [str(found.frame.set_index("for").loc["port", "note"])[0] for found in (table, outside)]
     assert notes == ["✓", "✗"]
-
-
-def test_rows_of_earlier_rollouts_are_listed() -> None:
-    rows = [ProofRow("20160803T073216Z-lab-1", datetime(2016, 8, 3, 7, 32, 16), "mysql.1")]
-    assert list(tables.proofs_table(rows).cells["written (UTC)"]) == ["2016-08-03 07:32:16"]
-    assert tables.proofs_table([]).frame.empty

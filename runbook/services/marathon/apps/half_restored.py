@@ -1,0 +1,90 @@
+"""The precondition of every app's start: no restore has left the data half restored.
+
+An app would write into such data, and the restore that finishes the job would discard that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, LoginRefused, SecretError
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.services.common.host_data import host_data
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import App, app_id
+from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.tables import with_host_names
+from runbook.services.mysql.client import Account, MySqlServer
+from runbook.services.mysql.items import UNFINISHED
+from runbook.site import Site
+from runbook.site.mysql_additions import is_published, pick_server_port
+from runbook.store.attempts import RestoreAttempt, unfinished_restores
+from runbook.store.directory import StoreDirectory
+
+_FINISH = "finish the restore as `runbook record show` describes for its record"
+
+
+def require_whole_data(site: Site, marathon: Marathon, app: App) -> Iterator[Precondition]:
+    """Yield the preconditions for starting tasks of an app. MySQL has none: its restore needs it."""
+    name = app_id(app["id"])
+    if name == app_id(site.mysql.app):
+        return
+    if site.mysql.image in site.images:
+        yield Precondition("MySQL is not half restored", partial(_check_database, site, marathon), 0)
+    if site.backups.store and host_data(app):
+        yield Precondition(f"the data of {name} is not half restored", partial(_check_store, site, "data", name), 0)
+
+
+def _check_database(site: Site, marathon: Marathon) -> CheckOutcome:
+    """Check that the server has no mark of a restore. If it cannot be asked, the store decides.
+
+    A server that is down gets no writes, and must not keep all other apps from starting. Raises the error of a
+    login if a server works, and there is no store to ask instead.
+    """
+    server = _find_server(site, marathon)
+    if server is None:
+        return _check_store(site, "database")
+    try:
+        with server.session(Account.root(site)) as session:
+            databases = session.catalog().databases
+    except (ConnectionCut, EndpointTimeout, EndpointUnreachable):
+        return _check_store(site, "database")
+    except (LoginRefused, SecretError):
+        if site.backups.store is None:
+            raise
+        return _check_store(site, "database")
+    if UNFINISHED in databases:
+        text = f"a restore has not finished the items in {UNFINISHED}.items"
+        return CheckOutcome(False, text, hint=f"{_FINISH}; or accept them: DROP DATABASE {UNFINISHED}", final=True)
+    return CheckOutcome(True, "the server has no mark of an unfinished restore")
+
+
+def _find_server(site: Site, marathon: Marathon) -> MySqlServer | None:
+    """Return the server of a running task of MySQL; None if there is none with a port on its host."""
+    app = marathon.find(site.mysql.app)
+    if app is None or not is_published(site.mysql):
+        return None
+    addresses = {host.name: host.address for host in site.hosts}
+    for task in map(MarathonTask.of, with_host_names(app["tasks"], site)):
+        if task.runs and (port := pick_server_port(site.mysql, task.ports)):
+            return MySqlServer(addresses.get(task.host, task.host), port, app["id"])
+    return None
+
+
+def _check_store(site: Site, part: str, app: str = "") -> CheckOutcome:
+    """Check that the site's store lists no unfinished restore of a part, or of one app's share. Raises BackupError."""
+    if site.backups.store:
+        store = StoreDirectory(site.backups.store)
+        for attempt in unfinished_restores(store):
+            if attempt.site == site.name and _is_open(attempt, part, app):
+                text = f"the restore of {part} from {attempt.backup} has not finished"
+                hint = f"{_FINISH}; or accept that state: rm {attempt.path(store)}"
+                return CheckOutcome(False, text, hint=hint, final=True)
+    return CheckOutcome(True, f"no unfinished restore of {part} is known")
+
+
+def _is_open(attempt: RestoreAttempt, part: str, app: str) -> bool:
+    if part in attempt.ended or not attempt.has_changed(part):
+        return False
+    return not (app and attempt.parts[part]) or app in attempt.parts[part]
