@@ -28,8 +28,11 @@ from runbook._util.ownership import give_to_owner, make_private_directory
 from runbook.errors import RecordError, install_hint
 from runbook.fleet.order import refusal
 from runbook.records import attempts, files, journal, record, verification, viewing
+from runbook.records.statement import PROVENANCE
 from runbook.secrets import mask
 
+SIGNED = "signed-attempts"
+"""The directory, beside the records of a site, of earlier attempts that were signed on this machine."""
 ARRIVING = ".arriving-"
 """Prefix of the directories in which records wait for their verification."""
 _ARCHIVE = re.compile(rf"({record.NAME.pattern})\.(\d+)\.tar")
@@ -124,7 +127,7 @@ class RecordStore:
                         f"{target} differs from the worker's record, and was not overwritten",
                         "move this local record out of its directory, then resume the run",
                     )
-                target.rename(Path(staging, "earlier"))  # the new attempt contains it
+                target.rename(_choose_place_for_earlier(target, arrived))
             arrived.rename(target)
             give_to_owner(target)
             files.sync_directory(target.parent)
@@ -176,6 +179,19 @@ def require_intact(directory: Path, sha256: str) -> None:
         raise RecordError(
             f"the record {directory.name} has another SHA-256 than the worker reported when it closed the record"
         )
+
+
+def _choose_place_for_earlier(mine: Path, arrived: Path) -> Path:
+    """Return where a record goes that a later attempt replaces: beside `arrived`, to be deleted, or to `SIGNED`.
+
+    The later attempt contains all of it but the signatures that were added here, and its hashes do not allow those.
+    """
+    attempt = len(attempts.directories(mine)) + 1
+    if files.read(mine / PROVENANCE) == files.read(attempts.place(arrived, PROVENANCE, attempt)):
+        return arrived.with_name("earlier")
+    kept = mine.parent / SIGNED / str(attempt)
+    make_private_directory(kept, exist_ok=True)
+    return kept / mine.name
 
 
 def _find_chain_links(directory: Path, names: set[str]) -> set[tuple[str, str]]:

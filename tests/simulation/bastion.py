@@ -6,7 +6,7 @@ The product's routes and `ClusterLock.take` run. The model replaces the SSH serv
 from __future__ import annotations
 
 import socket
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -53,10 +53,10 @@ def _take_lock(site: Site) -> None:
             raise HostHeld(None)
 
     lock = ClusterLock(site, Holder("operator", "record", 1, "then"))
-    with pytest.MonkeyPatch.context() as patch, suppress(LockHeld):
+    with pytest.MonkeyPatch.context() as patch, ExitStack() as stack, suppress(LockHeld):
+        stack.callback(lock.release)
         patch.setattr(HostLock, "take", take)
         lock.take()
-        lock.release()
         require(False, "lock", f"the apply begins although another holds {reached[-1:]}")
 
 

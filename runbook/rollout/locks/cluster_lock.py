@@ -44,14 +44,14 @@ class ClusterLock:
         `takes_over`: a process that has ended held the lock for the same record, and no other may have held it since.
         Raises LockHeld, and LockUnavailable if no host can be locked.
         """
+        threading.Thread(target=self._keep_beating, name="lock", daemon=True).start()  # many logins can take minutes
         self._lock_hosts(host.name for host in self._site.hosts if not host.read_only)
         if not self._held:
             self._lock_any_host()
         known = {name: last for name, last in self._predecessors.items() if last is not None}
         if takes_over and known and all(last.record != self._holder.record for last in known.values()):
             raise self._build_overtaken_error(*next(iter(known.items())))
-        self._send_beats()
-        threading.Thread(target=self._keep_beating, name="lock", daemon=True).start()
+        run_concurrently(HostLock.confirm, self._locks.values(), workers=OPENING, name="lock")  # as the last holder
 
     def check(self, host: str = "") -> None:
         """Before a change of a host or a service, confirm the lock, and lock again where it was lost. Thread-safe.
@@ -121,13 +121,10 @@ class ClusterLock:
         self._predecessors.setdefault(name, None)
         self._held.add(name)
 
-    def _send_beats(self) -> None:
-        for lock in self._locks.values():
-            lock.beat()
-
     def _keep_beating(self) -> None:
         while not self._released.wait(host_lock.SILENCE / BEATS):
-            self._send_beats()
+            for lock in self._locks.values():
+                lock.beat()
 
     def _build_overtaken_error(self, name: str, other: Holder) -> LockHeld:
         return LockHeld(

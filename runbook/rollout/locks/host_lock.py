@@ -30,12 +30,12 @@ ANSWER = 20.0
 """Seconds for an answer of the shell."""
 
 # Descriptor 8 makes locking the file and writing the name one act. A shell of the same holder is left from a connection
-# that broke. The wait of 2 s is for a holder that has just ended. The first beat shows that no host has refused this
-# holder: only then does it become the last one, which a reboot does not erase. RUNBOOK_HOST_ROOT keeps hosts apart
-# that share a file system, as those of the tests do.
+# that broke. The wait of 2 s is for a holder that has just ended. A beat is an empty line. Any other is echoed, and
+# shows that no host has refused this holder: only then does it become the last one, which a reboot does not erase.
+# RUNBOOK_HOST_ROOT keeps hosts apart that share a file system, as those of the tests do.
 _HOLD = """\
 {{
-holder={holder} lock=$RUNBOOK_HOST_ROOT{lock} last=$RUNBOOK_HOST_ROOT/{last}
+holder={holder} is_last='' lock=$RUNBOOK_HOST_ROOT{lock} last=$RUNBOOK_HOST_ROOT/{last}
 mkdir -p "${{last%/*}}"
 umask 077
 mkdir -p "${{lock%/*}}" && exec 8<"${{lock%/*}}" 9>>"$lock" && flock -w 15 8 || exit 1
@@ -47,11 +47,12 @@ fi
 printf '%s %s\\n' $$ "$holder" > "$lock"
 exec 8<&-
 printf '\\n%s taken %s\\n' {marker} "$(cat "$last" 2>/dev/null)"
-echo_beat() {{ timeout {silence} sh -c 'read -r beat && echo "$beat"' 9>&-; }}
-if echo_beat; then
-  printf '%s\\n' "$holder" > "$last"
-  while echo_beat; do :; done
-fi
+while line=$(exec 9>&-; timeout {silence} sh -c 'read -r line && echo "$line"'); do
+  [ -n "$line" ] || continue
+  [ -n "$is_last" ] || printf '%s\\n' "$holder" > "$last"
+  is_last=yes
+  echo "$line"
+done
 : > "$lock"
 exit 0
 }}

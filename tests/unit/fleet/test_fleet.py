@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import shutil
+import subprocess
 import tarfile
 from pathlib import Path
 
@@ -24,7 +25,8 @@ from runbook.fleet.results import SiteResult
 from runbook.fleet.reviewed import FleetPlan, concerns_plan
 from runbook.fleet.sites import files_in
 from runbook.fleet.transfer import RecordStore
-from runbook.records import closing, files, record, verification
+from runbook.records import closing, files, record, signatures, verification
+from runbook.records.statement import PROVENANCE
 from runbook.remote.modes import Mode
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.site import Site
@@ -410,6 +412,9 @@ def test_a_resumed_record_replaces_its_earlier_attempt_and_nothing_else(top, sto
     directory, digest = closed_record(top, 0)
     store.send(directory.parent)
     store.fetch(top / "home/a", directory.name, digest)
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", top / "auditor"], check=True)
+    signatures.add(top / "home/a" / directory.name, str(top / "auditor"), print)
+    signed = (top / "home/a" / directory.name / PROVENANCE).read_bytes()
     other = Path(shutil.copytree(top / "home", top / "other")) / "a" / directory.name
     for place in (directory, other):
         closing.reopen(place, {"site_file": str(place), "options": {}, "sources": {}})
@@ -418,6 +423,7 @@ def test_a_resumed_record_replaces_its_earlier_attempt_and_nothing_else(top, sto
     store.send(directory.parent)
     store.fetch(top / "home/a", directory.name, digest)
     assert len(record.history_of(top / "home/a" / directory.name).attempts) == 2
+    assert (top / "home/a/signed-attempts/1" / directory.name / PROVENANCE).read_bytes() == signed
     with pytest.raises(RecordError, match="differs from the worker's record, and was not overwritten"):
         store.fetch(other.parent, directory.name, digest)
 

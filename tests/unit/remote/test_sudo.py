@@ -17,6 +17,8 @@ from runbook.remote.ssh.session import ConnectionLost
 from runbook.remote.ssh.shell import Piece
 from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.remote.ssh.sudo import SUDO
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.host_lock import HostHeld, HostLock
 from runbook.secrets import mask
 from tests.support.hosts.loopback import Fleet, ask, soon
 from tests.support.hosts.ssh_server import Faults, SshServer
@@ -102,6 +104,17 @@ def test_sudo_that_requires_a_terminal_gets_one(fleet: Fleet, requiretty: SshSer
     assert frame.err == "".join(f"{i:01000}\n" for i in range(100))
     assert transcript.frames["1"].out == "not a tty\né\n"
     assert not any(os.environ["BECOME"] in command for command in requiretty.commands)
+
+
+def test_the_lock_of_the_cluster_holds_through_a_terminal(fleet: Fleet, requiretty: SshServer) -> None:
+    with fleet.session(**PASSWORD) as first, fleet.session(**PASSWORD) as second:
+        ann, bob = HostLock(first, Holder.here("ann")), HostLock(second, Holder.here("bob"))
+        assert ann.take(is_patient=True) is None
+        with pytest.raises(HostHeld, match="record ann"):
+            bob.take(is_patient=True)
+        assert ann.confirm()
+        ann.release()
+        assert bob.take(is_patient=True).record == "ann"
 
 
 def test_a_daemon_outlives_the_terminal(fleet: Fleet, requiretty: SshServer) -> None:
