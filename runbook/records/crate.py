@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from runbook._util.ownership import choose_file_mode, give_to_owner
 from runbook.errors import RecordError
 from runbook.records import files, record
 from runbook.records.record import RECORD
@@ -42,7 +43,8 @@ def export(directory: Path, target: Path) -> None:
     sizes |= {file: len(content) for file, content in original_notebooks.items()}
     metadata = _build_metadata(name, json.loads(files.read(directory / RECORD)), sizes)
     try:
-        with zipfile.ZipFile(target, "x", zipfile.ZIP_DEFLATED) as archive:
+        target.touch(choose_file_mode(target.parent), exist_ok=False)
+        with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as archive:
             archive.writestr(METADATA, json.dumps(metadata, indent=2, ensure_ascii=False))
             for file in names:
                 if file in original_notebooks:
@@ -50,6 +52,7 @@ def export(directory: Path, target: Path) -> None:
                     archive.writestr(entry, original_notebooks[file], zipfile.ZIP_DEFLATED)
                 else:
                     archive.write(directory / file, f"{name}/{file}")
+        give_to_owner(target)
     except FileExistsError as error:
         raise RecordError(f"{target}: exists already", "name another file") from error
     except OSError as error:

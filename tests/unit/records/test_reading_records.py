@@ -244,6 +244,7 @@ def test_missing_duckdb_is_named_with_the_command_to_install_it(monkeypatch: pyt
 def test_exported_record_is_intact_and_described(tmp_path: Path, outputs: Path) -> None:
     directory = record.all_of(outputs)[0]
     crate.export(directory, tmp_path / "crate.zip")
+    assert (tmp_path / "crate.zip").stat().st_mode & 0o777 == 0o600
     with zipfile.ZipFile(tmp_path / "crate.zip") as archive:
         archive.extractall(tmp_path / "unpacked")
     copy = tmp_path / "unpacked" / directory.name
