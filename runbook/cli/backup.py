@@ -54,7 +54,9 @@ saving_options = combined(
     click.option("--unencrypted", is_flag=True, help="Do not encrypt the backup, although it contains secrets."),
     click.option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database."),
     without_option,
-    click.option("--data", metavar="APPS", help="Also save the data directories of these apps."),
+    click.option(
+        "--data", metavar="APPS", help="Save the data of these apps even if it is excluded; with --only, no other."
+    ),
     click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB."),
 )
 

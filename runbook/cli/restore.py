@@ -40,6 +40,7 @@ from runbook.cli.running import record_options
 @click.option("--images", metavar="NAMES", help="Restore these repositories, or REPOSITORY:TAG.")
 @click.option("--databases", metavar="NAMES", help="Restore these databases of MySQL.")
 @click.option("--tables", metavar="NAMES", help="Restore these tables of MySQL, each as DATABASE.TABLE.")
+@click.option("--znodes", metavar="PATHS", help="Restore these trees of other programs in ZooKeeper.")
 @click.option("--hosts", metavar="NAMES", help="Restore the configuration of these hosts.")
 @click.option("--data", metavar="APPS", help="Restore the data directories of these apps.")
 @click.option(

@@ -67,8 +67,7 @@ def missed_backup(site: Site, now: datetime) -> str:
     This has a notification of its own: that of the check is `drift` every day while any other finding stands.
     """
     from runbook.causes.thresholds import Thresholds
-    from runbook.operations.backup.saving import applicable
-    from runbook.operations.backup.selection import BackupSelection
+    from runbook.operations.backup.saving import list_due_parts
     from runbook.store import Store
 
     hours = Thresholds.of({}).backup_hours
@@ -82,7 +81,7 @@ def missed_backup(site: Site, now: datetime) -> str:
     recent = [item for item in manifests if item.is_routine and (now - item.started).total_seconds() < hours * 3600]
     if not recent:
         return claim
-    parts = [kind.name for kind in applicable(site, BackupSelection(data=site.backups.data))]
+    parts = list_due_parts(site)
     if lacking := [part for part in parts if not any(item.health(part).is_usable for item in recent)]:
         return f"{claim} has a usable copy of {', '.join(lacking)}"
     return ""

@@ -8,6 +8,7 @@ from runbook.errors import Problem
 from runbook.site.source import ParameterFile, as_location
 
 RETIRED: Mapping[str, str] = {
+    "backups.data": "the data of all apps is saved, except that in `backups.exclude`",
     "revert_removed_settings": "a line that leaves `flags` or `settings` is always reverted",
 }
 """Why each parameter has no effect, by its dotted name."""

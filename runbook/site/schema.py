@@ -43,6 +43,7 @@ from runbook.site.values import (
     Day,
     DropIn,
     Duration,
+    Exclusion,
     FlagName,
     HostPath,
     Identifier,
@@ -606,7 +607,9 @@ class BackupParameters(Parameters):
     store: StorePath | None = None  # the directory of the backups on this machine
     recipients: tuple[Recipient, ...] = ()  # the public keys of age or SSH that encrypt them, or files with such keys
     identity: KeyFile | None = None  # the file with a private key that decrypts them, for proofs and restores
-    data: tuple[AppId, ...] = ()  # the apps whose data directories are saved too
+    # What is not saved: an app's data (`/cache`), one of its mounts (`/wiki:/var/cache`), a tree of znodes
+    # (`znodes:/kafka`), a program (`software:Java`), or a part (`registry`).
+    exclude: tuple[Exclusion, ...] = ()
     lock_tables: Switch = False  # whether writers wait during the dump of MySQL: for tables other than InnoDB
     # The tables and data directories whose size means nothing, so that it is never a loss: `shop.jobs`, `shop.tmp_*`,
     # `*:/srv/cache`.

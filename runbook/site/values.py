@@ -342,6 +342,15 @@ ItemPattern = Annotated[
         r"[^\n]*[.:*][^\n]*", "a table or a data directory", "write DATABASE.TABLE or HOST:PATH; * fits any text"
     ),
 ]
+Exclusion = Annotated[
+    str,
+    _build_pattern_validator(
+        r"/[a-z0-9*][a-z0-9*./-]*(:[^\n]+)?|znodes:/[^\n]+|software:[^\n]+"
+        r"|apps|configuration|data|database|mesos|parameters|registry|software|znodes",
+        "something that a backup saves",
+        "write /APP, /APP:PATH, znodes:/PATH, software:NAME, or the name of a part",
+    ),
+]
 Period = Annotated[str, _build_pattern_validator(PERIOD, "a period", PERIOD_HINT)]
 
 SettingName = Annotated[

@@ -6,8 +6,19 @@ import msgspec
 
 from runbook._util.wording import first
 
-_NO_CONTENT = ("database ", "account ", "view ", "trigger ", "procedure ", "function ", "event ", "maintenance ")
-"""The kinds of items that are created again on a server that has lost its data, or that end by themselves."""
+_NO_CONTENT = (
+    "database ",
+    "account ",
+    "view ",
+    "trigger ",
+    "procedure ",
+    "function ",
+    "event ",
+    "maintenance ",
+    "znode ",
+)
+"""The kinds of items that are created again on a server that has lost its data, or that end by themselves.
+The znodes of other programs must not hide that Marathon has lost its own."""
 
 
 class PartHealth(msgspec.Struct, frozen=True):

@@ -228,8 +228,6 @@ def test_the_daily_check_finds_nothing_about_versions_or_software(
     assert "software: the last backup is recent" in output
     assert "problem:" not in output
     findings = re.findall(r"(?m)^ *(?:warning|unknown): .*(?:version|rebuilt|not whole).*", output)
-    if inspector.layout.name in ("ansible", "puppet", "chef"):  # they run Debian's jar, which no backup of RPMs has
-        findings = [finding for finding in findings if not re.search(r"lacks ZooKeeper's jar, [^,]*$", finding)]
     assert findings == []
 
 
@@ -277,9 +275,9 @@ WITH_SYSTEMD = "--hosts", "node1,node2"
 
 
 @on_debian
-def test_the_backup_names_the_packages_that_it_cannot_save(workstation: Workstation, backup: Path) -> None:
-    notes = [note["text"] for note in Journal.of(backup).having("note")]
-    assert "not covered: node3: package mesos 0.28.0-2.0.16.ubuntu1404: only RPM packages are saved" in notes
+def test_the_backup_has_the_installed_files_and_the_jobs(workstation: Workstation, backup: Path) -> None:
+    workstation.run("backup", "extract", "store", "--part", "software", "--to", "software")
+    assert (workstation.directory / "software/installed/mesos-0.28.0-2.0.16.ubuntu1404.tar.gz").exists()
     workstation.run("backup", "extract", "store", "--part", "configuration", "--to", "jobs")
     with tarfile.open(workstation.directory / "jobs/node3.tar") as archive:
         assert {"etc/init/marathon.conf", "etc/init.d/zookeeper"} <= set(map(os.path.normpath, archive.getnames()))

@@ -56,7 +56,7 @@ def arguments_of(command: Command, shelf: Shelf, source: Saved | None) -> dict[s
     """Return the parameters of the notebook. What the model lacks is left out."""
     arguments = {"directory": str(shelf.root), "only": command.parts}
     if command.operation == "backup":
-        return arguments | {"unencrypted": True, "without": "software,database"}
+        return arguments | {"unencrypted": True, "without": "software,database,data"}
     name = "last" if not command.backup else source.name if source else "missing"
     hosts = ",".join(nodes(command.configured))
     return arguments | {"backup": name, "apps": command.app, "hosts": hosts, "without": "database,registry"}

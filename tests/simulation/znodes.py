@@ -70,14 +70,14 @@ class Kazoo:
 
     # in place of `ZnodePipeline`
 
-    def ask(self, requests: Sequence[Any]) -> Iterator[Any]:
+    def ask(self, requests: Sequence[Any], *, may_vanish: bool = False) -> Iterator[Any]:
         """Carry out all requests, also those after one that fails, and yield the answers up to the first error."""
         answers = []
         for request in requests:
             try:
                 answers.append(self._answer(request))
             except KazooException as error:
-                answers.append(error)
+                answers.append(None if may_vanish and isinstance(error, NoNodeError) else error)
         for answer in answers:
             if isinstance(answer, KazooException):
                 raise answer
@@ -87,7 +87,7 @@ class Kazoo:
         return list(self.ask(requests))
 
     def _answer(self, request: Any) -> Any:
-        tree, path, kind = self._tree(), request.path, type(request).__name__
+        tree, path, kind = self._tree(), request.path.removesuffix("/"), type(request).__name__
         if kind in ("Create", "SetData", "SetACL", "Delete"):
             self._receive(kind, path)
         if kind != "Sync" and (path.rpartition("/")[0] if kind == "Create" else path) not in ("", *tree):

@@ -22,7 +22,6 @@ from runbook.secrets.recognition import holds_secret
 from runbook.secrets.words import is_certain_secret
 from runbook.services.marathon.apps.temporary import is_temporary
 from runbook.services.marathon.definitions import STATE, App, image_of, port_mappings_of
-from runbook.services.registry import as_app
 from runbook.site.mysql_definition import placeholders
 
 ASSIGNED = range(10_000, 20_001)
@@ -75,12 +74,8 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
         if app["id"] == database:
             _add_mysql(result, app, slaves, variables, known)
             continue
-        if as_app.is_registry(app):
-            evidence = f"the registry {app['id']} is under `apps`, and its images are not backed up"
-            cause = "7: a registry among the apps"
-            result.findings.append(Finding("", cause, evidence, as_app.how_to_save(app), Severity.WARNING))
         if has_mysql_data(app):
-            hint = "a backup dumps only the app in the section `mysql`: save this one with --data, or by other means"
+            hint = "a backup dumps only the app under `mysql`, and merely copies this one's files: dump it yourself"
             result.findings.append(Finding("", "6: a MySQL among the apps", name, hint, Severity.WARNING))
         if database is None and name.partition("/")[0] == MYSQL:
             result.mysql = {"app": f"runbook-{MYSQL}"}  # the default id of chapter 6 is taken

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import posixpath
 import re
+import sqlite3
 import tarfile
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator
 from contextlib import closing
@@ -101,20 +102,27 @@ def counted(
     `read` starts a script that prints the output of `list_script`, and then the archive. Only if a listed file does not
     arrive is it started again, for its list alone: a file that was deleted, renamed or replaced meanwhile is no lack.
     """
-    unseen: dict[int, int] = {}  # hashes, because a directory may have millions of files
+    with closing(
+        sqlite3.connect("", check_same_thread=False)
+    ) as unseen:  # a temporary file, because a directory may have millions of files
+        unseen.execute("CREATE TABLE files (path INTEGER PRIMARY KEY, stamp)")
 
-    def note_arrival(member: tarfile.TarInfo) -> None:
-        unseen.pop(hash(posixpath.normpath(member.name)), None)
-        observe(member)
+        def note_arrival(member: tarfile.TarInfo) -> None:
+            unseen.execute("DELETE FROM files WHERE path = ?", (hash(posixpath.normpath(member.name)),))
+            observe(member)
 
-    with closing(read()) as stream:
-        listing = _FileList(stream, name)
-        unseen.update((hash(path), hash(stamp)) for path, stamp in listing)
-        yield from checked(chain([listing.rest], stream), name, note_arrival)
-    if unseen:
+        def is_unseen(path: str, stamp: str) -> bool:
+            query = "SELECT 1 FROM files WHERE path = ? AND stamp = ?"
+            return bool(unseen.execute(query, (hash(path), hash(stamp))).fetchone())
+
         with closing(read()) as stream:
-            unchanged = [path for path, stamp in _FileList(stream, name) if unseen.get(hash(path)) == hash(stamp)]
-        require_arrival(name, unchanged)
+            listing = _FileList(stream, name)
+            rows = ((hash(path), hash(stamp)) for path, stamp in listing)
+            unseen.executemany("INSERT OR REPLACE INTO files VALUES (?, ?)", rows)
+            yield from checked(chain([listing.rest], stream), name, note_arrival)
+        if unseen.execute("SELECT 1 FROM files").fetchone():
+            with closing(read()) as stream:
+                require_arrival(name, [path for path, stamp in _FileList(stream, name) if is_unseen(path, stamp)])
 
 
 def require_arrival(place: str, missing: Collection[str]) -> None:

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from runbook._util.wording import first, size
 from runbook.operations.backup.part import Difference
-from runbook.operations.backup.software.inventory import ONLY_RPM
 from runbook.records.conclusion import Conclusion
 from runbook.store.manifest import BackupManifest
 
@@ -50,20 +49,16 @@ def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
 
 
 def _summarize_uncovered(manifest: BackupManifest) -> list[str]:
-    """Return the texts on what a backup lacks. Unselected parts share one text, as does software without an RPM."""
-    parts, packages, others = [], [], []
+    """Return the texts on what a backup lacks. Unselected parts share one text."""
+    parts, others = [], []
     for text in manifest.uncovered:
         if text.startswith(UNSELECTED):
             parts.append(text.removeprefix(UNSELECTED))
-        elif text.endswith(ONLY_RPM):
-            packages.append(text)
         else:
             others.append(text)
-    if packages and (software := manifest.parts.get("software", {}).get("unsavable")):
-        packages = [f"{', '.join(software)}: {ONLY_RPM}"]
     if parts:
         parts = [f"not selected: {', '.join(parts)}"]
-    return [*parts, *packages, *others]
+    return [*parts, *others]
 
 
 def restored_lines(done: Mapping[str, Sequence[Difference]], failed: Mapping[str, Sequence[str]]) -> list[str]:

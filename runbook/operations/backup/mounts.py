@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import posixpath
 from dataclasses import dataclass
-from pathlib import PurePosixPath
 
 from runbook.facts.containers import ContainerDetails, running_containers
 from runbook.facts.host import HostFacts
@@ -19,15 +18,12 @@ class LiveMount:
     source: str
     volume: str
     is_writable: bool
+    driver: str = ""
 
     def __str__(self) -> str:
         if self.volume:
             return f"the Docker volume at {self.inside} ({self.source or self.volume})"
         return f"{self.source}, mounted at {self.inside}"
-
-    def lies_within(self, other: LiveMount) -> bool:
-        """Return whether it is mounted below another mount of its container, whose source then lacks its files."""
-        return PurePosixPath(other.inside) in PurePosixPath(self.inside).parents
 
 
 def list_mounts(container: ContainerDetails) -> list[LiveMount]:
@@ -38,7 +34,7 @@ def list_mounts(container: ContainerDetails) -> list[LiveMount]:
         for volume in data_volumes(as_writable):
             inside, is_writable = posixpath.normpath(volume.mounted_at), bool(mount.get("RW", True))
             if volume.storage is not Storage.PATH:
-                mounts.append(LiveMount(inside, mount.get("Source") or "", volume.name, is_writable))
+                mounts.append(LiveMount(inside, mount.get("Source") or "", volume.name, is_writable, volume.driver))
             elif not is_host_access(volume.name):
                 mounts.append(LiveMount(inside, volume.name, "", is_writable))
     return sorted(mounts)

@@ -11,12 +11,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from runbook.operations.backup.exclusions import is_excluded
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, BackupWriter
 from runbook.store.attempts import ItemChange
+from runbook.store.directory import StoreDirectory
 
 
 @dataclass(frozen=True)
@@ -90,6 +92,18 @@ class Part(ABC):
     def applies(self) -> bool:
         """Return whether the site has such a thing, from the parameters and the selection alone."""
         return True
+
+    def is_due(self) -> bool:
+        """Return whether a backup without options saves it."""
+        return self.is_present() and not is_excluded(self.site, self.name)
+
+    def is_present(self) -> bool:
+        """Return whether a backup can save it. Unlike with `applies`, a restore need not find it in each backup."""
+        return self.applies()
+
+    def preview_for(self, store: StoreDirectory) -> str:
+        """Like `preview`, with the room that it needs in a store, if that is known. The store need not exist yet."""
+        return self.preview()
 
     @abstractmethod
     def preview(self) -> str:

@@ -21,7 +21,7 @@ from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, build_item_filters, refuse
 from runbook.operations.backup.conclusions import restored_lines
 from runbook.operations.backup.data.beside import DataBeside
-from runbook.operations.backup.data.directory import objection_to
+from runbook.operations.backup.data.places import objection_to
 from runbook.operations.backup.database.beside import DatabaseBeside, objection_to_name
 from runbook.operations.backup.moments import EarlierBackups, TypedMoment, ages, span
 from runbook.operations.backup.part import Part, RestorablePart
@@ -75,6 +75,8 @@ class Restore(Operation):
         """The databases of MySQL that are restored."""
         tables: Names = ()
         """The tables of MySQL that are restored, each as DATABASE.TABLE."""
+        znodes: Names = ()
+        """The trees of other programs in ZooKeeper that are restored, such as /chronos."""
         before: Annotated[str, Metavar("TIME")] = ""
         """Take the newest backup that had ended by this time, such as `today 14:05`; by default in the local zone."""
         into: Annotated[str, Metavar("NAME")] = ""
@@ -115,6 +117,7 @@ class Restore(Operation):
             arguments.data,
             databases=arguments.databases,
             tables=arguments.tables,
+            znodes=arguments.znodes,
         )
         self._refuse_wrong_selection()
         if arguments.into:
@@ -128,7 +131,7 @@ class Restore(Operation):
         by_default = {name for name, kind in RESTORABLE.items() if not kind.on_request} - set(arguments.without)
         of_site = {kind.name for kind in applicable(self.site, self._selection)}
         wanted = named or by_default
-        expected = named or (by_default & of_site)
+        expected = named or (by_default & of_site).difference(self.site.backups.exclude)
         self._save_to = Path(arguments.save_to or arguments.directory).expanduser()
         self._backup = backup = self._find_backup(sorted(expected))
         if arguments.backup == "last":

@@ -33,13 +33,12 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
-from runbook.services.marathon.definitions import app_id, app_of
-from runbook.services.registry import as_app
 from runbook.site import Site
 from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.choosing import last
+from runbook.store.directory import StoreDirectory
 from runbook.store.layout import MARKER
 from runbook.store.ledger import LossLedger, VanishedStore
 from runbook.store.proofs import ProofResult, keep_proofs
@@ -57,6 +56,12 @@ def applicable(site: Site, selection: BackupSelection) -> list[type[Part]]:
     """Return the parts that a site has, without contacting a host."""
     with Hosts.of(site) as hosts:
         return [kind for kind in PARTS if kind(hosts, selection).applies()]
+
+
+def list_due_parts(site: Site) -> list[str]:
+    """Return the names of the parts that a backup without options saves, without contacting a host."""
+    with Hosts.of(site) as hosts:
+        return [kind.name for kind in PARTS if kind(hosts, BackupSelection()).is_due()]
 
 
 def record_failure(host: str, step: str, error: RunbookError) -> None:
@@ -135,7 +140,7 @@ class BackUp(Operation):
         without: PartNames = ()
         """The parts to leave out."""
         data: AppIds = ()
-        """The apps whose data directories are saved; by default, `backups.data` of the site."""
+        """Apps whose data is saved even if it is excluded. With `only`, that of no other app is saved."""
         lock_tables: StrictBool = False
         """Let writers wait during the dump of MySQL, which is needed if it has tables other than InnoDB."""
 
@@ -146,7 +151,9 @@ class BackUp(Operation):
         ParameterError.
         """
         super().configure(*values, **given)
-        self.arguments = arguments = self._fill_site_defaults(self.arguments)
+        if not (self.arguments.recipients or self.arguments.unencrypted):
+            self.arguments = self.arguments.model_copy(update={"recipients": self.site.backups.recipients})
+        arguments = self.arguments
         if bool(arguments.recipients) == arguments.unencrypted:
             hint = "give either --recipient with a public key, such as ~/.ssh/id_ed25519.pub, or --unencrypted"
             refuse("recipients", "a backup contains secrets: choose whether it is encrypted", hint)
@@ -155,28 +162,20 @@ class BackUp(Operation):
         self._root = Path(arguments.directory).expanduser()
         lock_tables = arguments.lock_tables or self.site.backups.lock_tables
         self._selection = BackupSelection(arguments.only, data=arguments.data, lock_tables=lock_tables)
-        self._present = [kind.name for kind in applicable(self.site, self._selection)]
+        with Hosts.of(self.site) as hosts:
+            self._present = [kind.name for kind in PARTS if kind(hosts, self._selection).is_present()]
         if missing := [name for name in arguments.only if name not in self._present]:
-            hint = f"choose among {', '.join(self._present)}; for data, name the apps with --data"
+            hint = f"choose among {', '.join(self._present)}"
             refuse("only", f"the site has nothing to save for the part {', '.join(missing)}", hint)
-        chosen = self._selection.named if arguments.only else self._present
+        chosen = set(self._selection.named)
+        if not arguments.only:
+            chosen.update(list_due_parts(self.site))
         self._chosen = [name for name in self._present if name in chosen and name not in arguments.without]
         if not self._chosen:
             refuse("without", "no part is left to save", "leave out fewer parts")
         for argument, part in (("data", "data"), ("lock_tables", "database")):
             if getattr(arguments, argument) and part not in self._chosen:
                 refuse(argument, f"it has no effect, because the part {part} is not saved", "remove it")
-
-    def _fill_site_defaults(self, arguments: Arguments) -> Arguments:
-        """Return the arguments with the values of the site's `backups`, as far as the chosen parts use them."""
-        site_backups = self.site.backups
-        defaults: dict[str, object] = {}
-        if not (arguments.recipients or arguments.unencrypted):
-            defaults["recipients"] = site_backups.recipients
-        wants_data = "data" not in arguments.without and ("data" in arguments.only or not arguments.only)
-        if wants_data and not arguments.data:
-            defaults["data"] = tuple(dict.fromkeys(map(app_id, site_backups.data)))
-        return arguments.model_copy(update=defaults)
 
     @section("1", "Save")
     def save(self) -> Table | CheckResult:
@@ -193,12 +192,10 @@ class BackUp(Operation):
             return result
         # In the reverse order of restoring: the image of each app that is saved was pushed before.
         parts = [kind(self.hosts(), self._selection) for kind in reversed(PARTS) if kind.name in self._chosen]
+        parts.sort(key=lambda part: part.name == "data")  # last, because it takes only the room that the others leave
         if self.mode is Mode.PLAN:
             lines = conclusions.part_lines([self._record_preview(part) for part in parts])
-            lines += conclusions.not_saved(self._describe_unsaved_registries())
             Conclusion(f"Nothing was saved yet. A backup would go to {self._root}", lines, covers_changes=True).record()
-            for text in self._describe_unsaved_registries():
-                emit_note(Note.detail(f"not covered: {text}"))
             return self.changes()
         is_new = not os.path.lexists(self._root / MARKER)
         store = Store.create(self._root)
@@ -207,7 +204,6 @@ class BackUp(Operation):
         with store.writer(self.site.name, self._recipients) as writer:
             self._record_lost_store(store)
             writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
-            writer.uncovered += self._describe_unsaved_registries()
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
             alarms = self._update_loss_ledger(store)
         manifest = backup.manifest
@@ -261,20 +257,10 @@ class BackUp(Operation):
         findings = loss_findings.report_losses(store, self.site, ledger, backups, datetime.now(UTC))
         return [finding for finding in findings if finding.severity.is_alarming]
 
-    def _describe_unsaved_registries(self) -> list[str]:
-        """Name the registries among the site's apps whose images this backup lacks, each with a hint."""
-        registries = filter(as_app.is_registry, (app_of(self.site, key) for key in self.site.apps))
-        return [
-            f"the images of the registry {app['id']}: {as_app.how_to_save(app)}"
-            for app in registries
-            if app["id"] not in self.arguments.data or not as_app.has_directory(app)
-        ]
-
-    @staticmethod
-    def _record_preview(part: Part) -> tuple[str, str, str]:
+    def _record_preview(self, part: Part) -> tuple[str, str, str]:
         """Record what a part would save, and return its row of the conclusion."""
         try:
-            text = part.preview()
+            text = part.preview_for(StoreDirectory(self._root))
         except FATAL:
             raise
         except RunbookError as error:

@@ -16,10 +16,11 @@ class BackupSelection:
     apps: ids of apps, with the leading slash, for the part `apps`.
     images: `REPOSITORY` or `REPOSITORY:TAG`, for the part `registry`.
     hosts: names of hosts, for the part `configuration`.
-    data: ids of apps, for the part `data`. A backup saves the data directories of these apps only.
+    data: ids of apps, for the part `data`. A backup saves them even if they are excluded.
     lock_tables: whether the dump may make writers wait, which tables other than InnoDB need.
     databases: names of databases, for the part `database`.
     tables: `DATABASE.TABLE`, for the part `database`.
+    znodes: paths of other programs' trees, for the part `znodes`.
 
     A part that is selected and whose tuple is empty takes all that it has.
     """
@@ -32,6 +33,7 @@ class BackupSelection:
     lock_tables: bool = False
     databases: tuple[str, ...] = ()
     tables: tuple[str, ...] = ()
+    znodes: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, parts: Mapping[str, tuple[str, ...]]) -> BackupSelection:
@@ -45,6 +47,7 @@ class BackupSelection:
             data=parts.get("data", ()),
             databases=tuple(name for name in in_mysql if "." not in name),
             tables=tuple(name for name in in_mysql if "." in name),
+            znodes=parts.get("znodes", ()),
         )
 
     @property
@@ -58,6 +61,7 @@ class BackupSelection:
             "--data": self.data,
             "--databases": self.databases,
             "--tables": self.tables,
+            "--znodes": self.znodes,
         }
         return " ".join(shlex.join([option, ",".join(names)]) for option, names in values.items() if names)
 
@@ -70,6 +74,7 @@ class BackupSelection:
             "configuration": self.hosts,
             "data": self.data,
             "database": self.databases + self.tables,
+            "znodes": self.znodes,
         }
         return {part: given for part, given in names.items() if given}
 

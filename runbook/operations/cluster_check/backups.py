@@ -14,7 +14,6 @@ from runbook.causes.thresholds import Thresholds
 from runbook.errors import BackupError
 from runbook.facts import Unknown
 from runbook.findings import Finding, Severity
-from runbook.operations.backup.data.part import DataPart
 from runbook.operations.backup.loss_findings import report_losses, report_unreadable
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.parts import PARTS
@@ -81,10 +80,10 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
         return
     for kind in PARTS:
         having = [backup for backup in routine if kind.name in backup.manifest.attempted]
-        # Data directories are saved only on request, so the parameters do not show whether the site has any.
-        if kind(hosts, BackupSelection()).applies() or (kind is DataPart and having):
+        if kind(hosts, BackupSelection()).is_due():
             yield from _judge_part_backups(kind, having, limits, now)
-    yield from _judge_rebuildability(store, hosts)
+    if SoftwarePart(hosts, BackupSelection()).is_due():
+        yield from _judge_rebuildability(store, hosts)
 
 
 def _report_unfinished_restores(store: Store, site: str) -> Iterator[Finding]:
@@ -183,7 +182,7 @@ def _judge_rebuildability(store: Store, hosts: Hosts) -> Iterator[Finding]:
                 host, cause, unknown.cause, "fix this error on the host", Severity.UNKNOWN, id="backup.rebuild-unknown"
             )
         if missing := [item for item in items if isinstance(item, str)]:
-            hint = f"{MAKE}; keep your own copy of any software that it cannot save, then accept this warning"
+            hint = f"{MAKE}; add software of which you keep your own copy to backups.exclude"
             evidence = f"{backup.id} lacks {first(missing, 5)}"
             finding = Finding(
                 host, "could not be rebuilt", evidence, hint, Severity.WARNING, id="backup.not-rebuildable"
@@ -191,9 +190,6 @@ def _judge_rebuildability(store: Store, hosts: Hosts) -> Iterator[Finding]:
             yield replace(finding, items=tuple(missing))
     if whole := [host for host, missing in lacking.items() if not missing]:
         cause, evidence = "hosts that could be rebuilt", f"{first(whole, 20)}, from {backup.id}"
-        if unsavable := backup.manifest.parts[SoftwarePart.name].get("unsavable"):
-            cause += " with your own copies of their software"
-            evidence += f", which cannot hold {first(unsavable, 6)}"
         yield Finding("", cause, evidence, "", Severity.OK, id="backup.rebuildable")
 
 

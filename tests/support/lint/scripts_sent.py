@@ -37,9 +37,11 @@ from runbook.facts.system import ReaderId
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.data.mount_point import MountedDirectory
+from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
+from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.znodes import scratch_zookeeper
 from runbook.operations.collect import gathering
 from runbook.operations.collect import sources as collect_sources
@@ -423,7 +425,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     located = patch.object(RegistrySettings, "ask", lambda hosts: REGISTRY)
     anchor = anchors.Anchor("20261221T000000Z-lab-000000", "a" * 64)
     return {
-        "operations.backup.software.archives.save_zookeeper": lambda: software_archives.zookeeper_scripts(site)[0],
+        "operations.backup.software.archives._save_files": lambda: software_archives.zookeeper_scripts(site)[0],
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
         "services.overview.rules.clocks.clock_offset": lambda: timed(":"),
         "services.overview.host_report.ask": lambda: timed(":"),
@@ -485,6 +487,12 @@ def _of_software() -> Iterator[tuple[str, str]]:
     yield "software: originals", BEATING + software_packages.originals_script([package])
     yield "software: files", software_packages.files_script(["/etc/it's one"])
     yield "software: ZooKeeper", software_archives.zookeeper_scripts(site())[1]
+    for files in (InstalledFiles.of_package("a", "1"), InstalledFiles.of_java("/a b"), InstalledFiles.of_zookeeper()):
+        yield from zip(
+            (f"software: digest of {files}", f"software: {files}"),
+            software_archives.installed_scripts(files),
+            strict=True,
+        )
     yield "software: image", software_archives.image_script(software_inventory.UsedImage(f"sha256:{ID}", "x:1"))
     upload = Upload(Path("/srv/a.rpm"), "0" * 64, artifact_path("0" * 64, "a.rpm"))
     for step in saved_steps():
@@ -543,6 +551,8 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "archive of the configuration": backup_configuration.archive_script(site, listed=True),
         "restore of a configuration file": RESTORED_FILE.script(WRITES[0]),
         "archive of a data directory": BEATING + directory.archive_script(listed=True),
+        "archive of a data file": BEATING + AppFile("node1", "/opt/a b").archive_script(),
+        "end of a restore in a mount point": with_input(mounted.unmark_script()),
         "unpacking of a data directory": with_input(directory.unpack_script()),
         "unpacking in a mount point": with_input(mounted.unpack_script()),
         "swap in a mount point": mounted.swap_script(datetime(2026, 1, 1, tzinfo=UTC)),

@@ -1,4 +1,4 @@
-"""The benchmark of znodes at a tiny size, and the page that the benchmarks of backups share."""
+"""The benchmarks of znodes and data at a tiny size, and the page that the benchmarks of backups share."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import backup_znodes, backups, report
+from benchmarks import backup_data, backup_znodes, backups, fleet, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 from tests.support.needs import Need
@@ -28,6 +28,13 @@ def test_a_copy_that_differs_is_not_counted(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(backup_znodes, "copy_by_runbook", lambda *_: (Timing(1, 1, 1, 1), {}))
     with pytest.raises(BenchmarkError, match="differs"):
         backup_znodes.measured(3, [backups.COMMAND], Path())
+
+
+@pytest.mark.long(part="variants")
+@Need("sshd", fleet.SSHD is not None)
+def test_the_second_night_of_data_adds_little() -> None:
+    _, (*_, growth) = backup_data.measured(20, 2000, with_restic=False).rows
+    assert float(growth.removesuffix("%")) < 5
 
 
 def test_a_benchmark_rewrites_only_its_own_tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

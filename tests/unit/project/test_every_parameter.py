@@ -257,7 +257,7 @@ def backup(file: Path) -> object:
     saving = BackUp(Site.load(file))
     with patch.object(Recipients, "of"):
         saving.configure()
-    return saving.arguments.model_dump(), saving._selection
+    return saving.arguments.model_dump(), saving._selection, saving._chosen
 
 
 def restore(site: Site) -> object:
@@ -439,7 +439,7 @@ CASES: dict[str, Case] = {
     "backups.store": Case("other", backup, BACKUPS),
     "backups.recipients": Case(["second.pub"], backup, BACKUPS),
     "backups.identity": Case("backup.key", of_site(restore), BACKUPS),
-    "backups.data": Case(["wiki"], backup, BACKUPS),
+    "backups.exclude": Case(["software"], backup, BACKUPS),
     "backups.volatile": Case(["shop.j*"], of_site(volatile)),
     "backups.lock_tables": Case(True, backup, BACKUPS),
     **{

@@ -28,7 +28,6 @@ CHOOSE_NOTES = (
     "text.startswith(f'the data of {name} in ')",
     "text.startswith('the pod ')",
     "text.startswith(UNSELECTED)",
-    "text.endswith(ONLY_RPM)",
 )
 """These select the sentences of a manifest that a backup, a restore and an export display, and decide nothing else."""
 EXAMINING = {

@@ -12,6 +12,7 @@ EXCEPTIONS = {
     "_released.mesos": "the released `Machine.probe` is sh text; the product does not run it",
     "operations.backup.data.directory": "the stream of tar watches its own progress",
     "operations.backup.software.archives": "the stream of `docker save` checks that the tag has not moved",
+    "operations.backup.software.installed": "the stream of tar lists the files that it packs",
     "operations.backup.software.packages": "the stream chooses among the files that it has just downloaded",
     "operations.backup.znodes.scratch_zookeeper": "waits for the container that it has started",
     "operations.collect.sources": "saves the raw output of commands for people",

@@ -13,7 +13,7 @@ from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.facts.logs import LogLines, MatchingLines
 from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import HostPlatform
+from runbook.facts.system import HostPlatform, ProgramPath
 from runbook.facts.units import ManagerEnvironment, Unit
 from runbook.operations.backup.software.coverage import lacking
 from runbook.operations.backup.software.inventory import HostSoftware
@@ -110,14 +110,15 @@ def test_a_package_that_was_removed_under_its_daemon_is_installed_again(site: Si
 
 
 @pytest.mark.parametrize("platform", [DEBIAN, SLACKWARE], ids=repr)
-def test_a_host_without_rpm_gives_no_finding_about_versions_or_backups(site: Site, platform: HostPlatform) -> None:
+def test_a_host_without_rpm_is_read_for_versions_and_backups(site: Site, platform: HostPlatform) -> None:
     host, (parameters, *_) = with_master(platform), site.having("mesos_master")
     host.given[RunningContainers] = ()
+    host.given[ProgramPath] = None
     assert ModelCluster(site, {parameters.name: host}).found(packages, parameters.name) == []
     parameters = parameters.model_copy(update={"roles": ("zookeeper", "mesos_master")})
     software = HostSoftware.read(site, parameters, host.facts())
-    assert software.unsavable.keys() == {"package mesos", "Java", "ZooKeeper"}
-    assert list(lacking(software, ())) == []
+    assert software.unsavable.keys() == {"package mesos"}
+    assert "ZooKeeper (jars)" in lacking(software, ())
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ backups:
     daily: -2
     weeky: 4
     within: 2 days
+  exclude: [wiki]
 
 #| backups.yml:5: backups.recipients[0]: this is a private key
 #|   hint: remove it from this file; `recipients` takes public keys, and `identity` the path of a file
@@ -19,3 +20,5 @@ backups:
 #|   hint: did you mean weekly?
 #| backups.yml:10: backups.keep.within: '2 days' is not a period
 #|   hint: write years, months, weeks, days and hours as y, m, w, d and h, for instance 2d or 1y6m
+#| backups.yml:11: backups.exclude[0]: 'wiki' is not something that a backup saves
+#|   hint: write /APP, /APP:PATH, znodes:/PATH, software:NAME, or the name of a part

@@ -1,13 +1,15 @@
-"""Formats 1 and 2 of the store: compression, both in one directory, and reading without the runbook."""
+"""The formats of the store: compression, several in one directory, and reading without the runbook."""
 
 from __future__ import annotations
 
 import gzip
+import io
 import json
 import random
 import re
 import shutil
 import subprocess
+import tarfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -18,7 +20,7 @@ import pytest
 
 from runbook._util.hashing import sha256
 from runbook.errors import BackupError
-from runbook.store import Entry, PartHealth, Recipients, Store, compression
+from runbook.store import Entry, Identities, PartHealth, Recipients, Store, compression
 from runbook.store.proofs import ProofResult, proofs_of
 from tests.support.needs import needs_program
 from tests.support.samples.backups import DEAD, command, made
@@ -154,6 +156,16 @@ def test_a_backup_of_format_2_is_read() -> None:
     assert proofs_of(backup)["znodes"].result is ProofResult.NOT_TRIED
 
 
+def test_backups_of_format_3_are_read() -> None:
+    """tests/payloads/README.md describes them."""
+    store = Store.open(PAYLOADS / "format-3/store", Identities.of([PAYLOADS / "format-3/identity.txt"]))
+    first, second = store.backups()[0]
+    assert first.stored_files() & second.stored_files()
+    for backup, night in ((first, b"first"), (second, b"second")):
+        with tarfile.open(fileobj=io.BytesIO(backup.read("data/node1/srv/wiki.tar"))) as archive:
+            assert [archive.extractfile(member).read() for member in archive] == [b"a" * 200_000, night, b"z" * 200_000]
+
+
 @needs_program("age", "jq")
 @pytest.mark.parametrize("is_encrypted", [True, False])
 def test_the_commands_of_the_page_read_a_backup(store: Store, tmp_path: Path, is_encrypted: bool) -> None:
@@ -164,6 +176,12 @@ def test_the_commands_of_the_page_read_a_backup(store: Store, tmp_path: Path, is
     with store.writer("test", Recipients.of([str(key.to_public())] if is_encrypted else [])) as writer:
         for name, content in {"apps/apps.json": b"{}\n", "configuration/node1.tar": archive, **pieces}.items():
             entry = writer.add(name, [content])
+        previous = None
+        (tmp_path / "noise").write_bytes(NOISE * 20)
+        for night in ("first", "second"):
+            (tmp_path / "page").write_text(night)
+            packed = subprocess.check_output(["tar", "-c", "./noise", "./page", "./key"], cwd=tmp_path)
+            previous = writer.add_archive("data/node1/srv/wiki.tar", [packed], previous)
         writer.parts["database"] = {"joined": {"dump.sql": list(pieces)}}
         backup = writer.finish()
     store.blobs.path(entry.stored).with_name("@eaDir").mkdir()
@@ -171,4 +189,4 @@ def test_the_commands_of_the_page_read_a_backup(store: Store, tmp_path: Path, is
     script = script.replace("NAME", backup.id).replace("KEY", "../key")
     done = subprocess.run(["sh", "-ec", script], cwd=store.root, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, b"")
-    assert done.stdout == b"{}\nstore.json\n-- head\n" + ROWS
+    assert done.stdout == b"{}\nstore.json\n./noise\n./page\n./key\n-- head\n" + ROWS

@@ -65,7 +65,7 @@ def test_paths_are_relative_to_the_parameter_file(store: Store) -> None:
 
 
 def test_options_take_precedence(store: Store) -> None:
-    file = site_file(store, data=["wiki"])
+    file = site_file(store)
     source = validated(BackupSource, {"directory": "copy", "identities": "mine"}, Site.load(file))
     assert (source.directory, source.identities) == ("copy", ("mine",))
     given = saving(file, directory="copy", unencrypted=True, data="shop")
@@ -73,11 +73,22 @@ def test_options_take_precedence(store: Store) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "data"),
-    [({}, ("/wiki",)), ({"only": "data"}, ("/wiki",)), ({"only": "apps"}, ()), ({"without": "data"}, ())],
+    ("backups", "given", "is_saved"),
+    [
+        ({}, {}, True),
+        ({"data": ["wiki"]}, {}, True),
+        ({}, {"only": "apps"}, False),
+        ({}, {"without": "data"}, False),
+        ({"exclude": ["data"]}, {}, False),
+        ({"exclude": ["data"]}, {"data": "wiki"}, True),
+    ],
 )
-def test_the_data_of_the_site_is_saved_unless_it_is_left_out(store: Store, given: dict[str, str], data: object) -> None:
-    assert saving(site_file(store, data=["wiki"], lock_tables=True), **given).data == data
+def test_data_is_saved_unless_it_is_left_out(
+    store: Store, backups: dict[str, object], given: dict[str, str], is_saved: bool
+) -> None:
+    operation = BackUp(Site.load(site_file(store, **backups)))
+    operation.configure(**given)
+    assert ("data" in operation._chosen) is is_saved
 
 
 def test_without_a_store_the_parameter_is_named(store: Store) -> None:

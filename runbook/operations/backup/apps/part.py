@@ -21,22 +21,28 @@ from runbook.errors import (
     ApplyFailed,
     BackupError,
     CheckFailed,
+    HostUnreachable,
     SecretError,
     ServiceError,
     StepFailed,
 )
 from runbook.events import Note, emit_progress
+from runbook.facts import FactUnknown
+from runbook.facts.files import PathStatus, RealPath
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.apps import service_ports
 from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
 from runbook.operations.backup.configuration import known_paths
+from runbook.operations.backup.data.directory import AppDirectory
+from runbook.operations.backup.data.places import mysql_app
+from runbook.operations.backup.data.volumes import StandIn, list_stand_ins, locate_volume, with_stand_ins
 from runbook.operations.backup.links import is_below
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.secrets import mask
-from runbook.services.common.host_data import host_data, read_paths
+from runbook.services.common.host_data import host_data, is_host_access, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
@@ -45,7 +51,6 @@ from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.definitions import (
     STATE,
     App,
-    app_id,
     dependencies_of,
     docker_of,
     field_values,
@@ -90,10 +95,10 @@ class AppDefinitions(RestorablePart):
     def preview(self) -> str:
         with Marathon.of(self.site) as marathon:
             apps = marathon.apps()
-        return "; not covered: ".join([plural(len(apps), "app"), *self._describe_unsaved_data(apps)])
+        return "; not covered: ".join([plural(len(apps), "app"), *self._describe_unsaved_files(apps)])
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        """Add every app's definition and hosts to `writer`; list unsaved data and pods in `writer.uncovered`."""
+        """Add every app's definition and hosts to `writer`; list unsaved files and pods in `writer.uncovered`."""
         with _OneVersion.of(self.site) as marathon:
             apps = with_known_health(
                 _fetch_apps_with_tasks(marathon).values(), lambda: _fetch_apps_with_tasks(marathon).values()
@@ -107,28 +112,23 @@ class AppDefinitions(RestorablePart):
         writer.add_json(
             ENTRY, {"apps": saved, "groups": groups, "registry": self.site.registry_address, "version": version}
         )
-        writer.uncovered += [*self._describe_unsaved_data(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
+        writer.uncovered += [*self._describe_unsaved_files(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
         return {"text": plural(len(apps), "app"), "holds": sorted(f"app {name}" for name in saved)}
 
-    def _describe_unsaved_data(self, apps: Sequence[App]) -> list[str]:
-        """Describe the data and the files on the hosts that `apps` use and this backup does not save."""
-        covered = {*self.selection.data, self._mysql_app_id}
-        saved = [
-            *known_paths(self.site),
-            *(path for app in apps if app["id"] in covered for path in directories_of(app)),
+    def _describe_unsaved_files(self, apps: Sequence[App]) -> list[str]:
+        """Describe the files on the hosts that `apps` only read, and that no part saves."""
+        written = (path for app in apps for path in directories_of(app) if not is_host_access(path))
+        saved = [*known_paths(self.site), *written]
+        return [
+            f"the files that {app['id']} reads in {', '.join(paths)}"
+            for app in apps
+            if (paths := [path for path in read_paths(app) if not is_below(PurePosixPath(path), saved)])
         ]
-        texts = []
-        for app in apps:
-            if (data := host_data(app)) and app["id"] not in covered:
-                texts.append(f"the data of {app['id']} in {', '.join(data)}")
-            if paths := [path for path in read_paths(app) if not is_below(PurePosixPath(path), saved)]:
-                texts.append(f"the files that {app['id']} reads in {', '.join(paths)}")
-        return texts
 
     @property
     def _mysql_app_id(self) -> str | None:
         """The id of the MySQL app, which only chapter 6 deploys; None if the site has no MySQL image."""
-        return app_id(self.site.mysql.app) if self.site.mysql.image in self.site.images else None
+        return mysql_app(self.site)
 
     def needs(self, backup: Backup) -> list[str]:
         """Return the one entry of the apps. Raises BackupError if a selected app is MySQL, or is not in the backup."""
@@ -150,6 +150,11 @@ class AppDefinitions(RestorablePart):
         content = backup.json(ENTRY)
         moved = MovedAddresses.of(backup, self.site)
         saved = {name: self._build_saved_app(app, content, moved) for name, app in content["apps"].items()}
+        stand_ins = [item for item in list_stand_ins(backup).values() if self._is_restored(item)]
+        saved = {
+            name: replace(app, definition=with_stand_ins(self.site, app.definition, stand_ins))
+            for name, app in saved.items()
+        }
         chosen = self._select_apps(saved)
         with _OneVersion.of(self.site) as marathon:
             current = _fetch_apps_with_tasks(marathon)
@@ -168,6 +173,17 @@ class AppDefinitions(RestorablePart):
             notes.append(f"not in the backup, and left as they are: {first(not_in_backup, NAMED)}")
         rows = tuple(map(_build_difference, restores))
         return _AppsPlan(rows, tuple(_build_gate_requests(restores)), tuple(notes), restores, saved, missing_images)
+
+    def _is_restored(self, stand_in: StandIn) -> bool:
+        """Return whether its host has the volume, or gets it in this run. A dead host must not keep all apps away."""
+        if stand_in.host not in self.site.names.values():
+            return False
+        try:
+            host = self.hosts.reading(stand_in.host)
+            path = host.need(RealPath(locate_volume(host, stand_in.volume)))
+            return AppDirectory(stand_in.host, path).item in self.coming or host.value(PathStatus(path)) is not None
+        except (FactUnknown, HostUnreachable):
+            return False
 
     def _select_apps(self, saved: Mapping[str, SavedApp]) -> list[SavedApp]:
         """Return the selected apps in the order of their restore, without that of MySQL."""
@@ -210,9 +226,9 @@ class AppDefinitions(RestorablePart):
         if not item.app.ran:
             yield f"{name} did not run all its instances when it was saved, and is not waited for"
         if not item.exists:
-            for text in backup.manifest.uncovered:
-                if text.startswith(f"the data of {name} in "):
-                    yield Note.warning(f"the backup does not have {text}")
+            data = [place for place in host_data(item.app.definition) if not is_host_access(place)]
+            if data and name not in backup.manifest.data_apps:
+                yield Note.warning(f"the backup does not have the data of {name} in {', '.join(data)}")
             if groups := [group for group in content["groups"] if _is_same_or_member(name, group)]:
                 yield f"{name}: the dependencies of {', '.join(groups)} set the order, but are not sent to Marathon"
 

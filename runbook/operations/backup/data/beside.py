@@ -7,12 +7,16 @@ from functools import partial
 
 from runbook.errors import BackupError
 from runbook.facts.files import LinkStatus
-from runbook.operations.backup.data.directory import AppDirectory, objection_to
+from runbook.operations.backup.data.directory import AppDirectory
 from runbook.operations.backup.data.part import ATTRIBUTES_DIFFER, DataPart, DataPlan, DataTarget
+from runbook.operations.backup.data.places import objection_to
+from runbook.operations.backup.data.single_file import AppFile
+from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import Precondition
 from runbook.remote.hosts import Hosts
+from runbook.services.common.host_data import is_host_access
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup
 
@@ -41,7 +45,7 @@ class DataBeside(DataPart):
         """Return a row for each new directory that is missing on its host, or differs from the backup."""
         differences = []
         for target in self._locate_copies(backup).values():
-            if target.state.kind != "directory":
+            if target.state.kind == "absent":
                 differences.append(_build_difference(target, "missing"))
             elif self._compare_directory(backup, target):
                 differences.append(_build_difference(target, "differs from the backup"))
@@ -75,7 +79,8 @@ class DataBeside(DataPart):
             if any(other.host == source.host and other != source for other in sources):
                 place = AppDirectory(source.host, self._into + source.path)
             state = place.examine(self.hosts)
-            copies[source] = DataTarget(AppDirectory(source.host, state.resolved), source.entry, state, {}, set())
+            kind = AppFile if DataOrigin.of(backup, source.entry).is_file else AppDirectory
+            copies[source] = DataTarget(kind(source.host, state.resolved), source.entry, state, {}, set())
         return copies
 
     def _require_unused(self, backup: Backup, host: str) -> None:
@@ -89,7 +94,7 @@ class DataBeside(DataPart):
         recorded = (backup.entry(name).facts for name in backup.names(f"data/{host}/"))
         live = [AppDirectory(host, facts["path"]).examine(self.hosts).resolved for facts in recorded]
         for path in (*live, *place.mounts(self.hosts)):
-            if overlap(path, resolved):
+            if overlap(path, resolved) and not is_host_access(path):
                 raise BackupError(f"{place} overlaps {path}, to which an app or a container writes", _HINT)
 
 

@@ -19,26 +19,15 @@ from runbook.facts.disks import MOUNTS, Disk, DiskSpace, read_mounts
 from runbook.facts.files import FileText, PathStatus, RealPath, text_of
 from runbook.operations.backup.archives import list_script
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
-from runbook.remote.engine.step import check_path
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
 from runbook.remote.ssh.streams import read_stream
-from runbook.services.mysql.host import overlap
-from runbook.site import Site
-
-_SYSTEM = (
-    *("/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/root/.ssh", "/run", "/sbin", "/sys", "/usr"),
-    *("/var/lib/docker", "/var/lib/rpm", "/var/run", "/var/spool/cron"),
-)
-_SHARED = ("/home", "/tmp", "/var/log", "/var/tmp")
-"""Directories that are never the data of one app, although one below them may be."""
 
 INNER_MOUNT_HINT = "unmount it for the restore, or restore to another path with --into and copy the files back"
 """How to get the data of a directory back that has a further file system mounted within it."""
 
 WORK = ".runbook-restore"
-"""The directory in which a restore works within a mount point. No archive has it."""
+"""The directory in which a restore works within a mount point. No backup has a name that begins so."""
 WORK_STAGED, WORK_SWITCH = f"{WORK}/restoring", f"{WORK}/switching"
 
 _STAGED, _MARK = ".runbook-restoring", ".runbook-switching"
@@ -53,7 +42,7 @@ _ARCHIVE = """\
 pack() {{
   LC_ALL=C tar -cf - --hard-dereference --numeric-owner --format=posix --sparse --sparse-version=0.0 {xattrs} \\
     --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime \\
-    --exclude={work} -C {directory} . 2>&1 >&3 &
+    {operands} 2>&1 >&3 &
   packer=$!
   (
     exec >/dev/null 3>&-
@@ -87,7 +76,7 @@ _BEGIN = """\
 set -e
 cat >/dev/null
 d={directory}; s={staged}
-if [ -d "$d" ] && selinuxenabled 2>/dev/null; then chcon -R -h --reference="$d" "$s"; fi
+if [ -e "$d" ] && selinuxenabled 2>/dev/null; then chcon -R -h --reference="$d" "$s"; fi
 echo 'A restore of this directory has not finished. Run it again before you start the app.' > "$d{mark}"
 sync
 """
@@ -116,10 +105,10 @@ sync
 class DirectoryState:
     """A data directory on its host.
 
-    resolved: its real path. kind: `directory`, `other` or `absent`. marked: a restore has begun to switch it.
+    resolved: its real path. kind: `directory`, `file`, `other` or `absent`. marked: a restore has begun to switch it.
     staged: a restore has unpacked for it. inner_mounts: the mount points below it.
     switching: None, unless a restore has exchanged only some entries of a mount point. Then the digest of the archive
-    that was unpacked for that, or empty if the switch cannot be continued.
+    that was unpacked for that, or empty if the switch cannot be continued. has_work: a mount point has `WORK`.
     """
 
     resolved: str
@@ -129,6 +118,7 @@ class DirectoryState:
     disk: DiskSpace
     inner_mounts: tuple[str, ...] = ()
     switching: str | None = None
+    has_work: bool = False
 
     @property
     def is_mount_point(self) -> bool:
@@ -167,10 +157,10 @@ class AppDirectory:
 
     def archive_script(self, *, listed: bool = False) -> str:
         """Return the sh text that prints the list of its files if `listed`, its archive, and then the warnings."""
-        archive = _ARCHIVE.format(directory=quote(self.path), work=WORK, xattrs=XATTRS, trailer=_TRAILER)
+        archive = build_archive_script(f"--exclude='{WORK}*' -C {quote(self.path)} .")
         if not listed:
             return archive
-        return f"cd {quote(self.path)} || exit 1\n" + list_script(".", [f"*/{WORK}", f"*/{WORK}/*"]) + archive
+        return f"cd {quote(self.path)} || exit 1\n" + list_script(".", [f"*/{WORK}*"]) + archive
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`."""
@@ -206,7 +196,7 @@ class AppDirectory:
         present, marker, staged = map(host.value, paths)
         kind = "absent"
         if present is not None:
-            kind = "directory" if present.kind == "directory" else "other"
+            kind = present.kind if present.kind in ("directory", "file") else "other"
         inner = tuple(sorted(mount for mount in read_mounts(host) if mount.startswith(f"{resolved}/")))
         state = DirectoryState(resolved, kind, marker is not None, staged is not None, host.need(Disk(resolved)), inner)
         if kind != "directory" or not state.is_mount_point:
@@ -214,7 +204,7 @@ class AppDirectory:
         is_staged = host.value(PathStatus(f"{resolved}/{WORK_STAGED}")) is not None
         digest = text_of(host, f"{resolved}/{WORK_SWITCH}")
         if digest is None:
-            return replace(state, staged=is_staged)
+            return replace(state, staged=is_staged, has_work=host.value(PathStatus(f"{resolved}/{WORK}")) is not None)
         return replace(state, marked=True, staged=is_staged, switching=digest.strip() if is_staged else "")
 
     def mounts(self, hosts: Hosts) -> list[str]:
@@ -243,19 +233,6 @@ class AppDirectory:
         return TreeSummary.read(self.archive(hosts, []), str(self))
 
 
-def objection_to(site: Site, path: str) -> str | None:
-    """Return why a directory cannot be the data of an app; None if it can."""
-    try:
-        check_path(path)
-    except ValueError:
-        return "it is not a plain path"
-    names = ("mesos.master.work_dir", "mesos.slave.work_dir", "zookeeper.data_dir", "zookeeper.home")
-    cluster = (*(directory for name in names for directory in site.values_in_use(name)), state_path())
-    reserved = [*_SYSTEM, *cluster]
-    if site.mysql.volume:
-        reserved.append(site.mysql.volume)
-    if site.having("registry"):
-        reserved.append(site.registry.data_dir)
-    others = [other for other in reserved if overlap(path, other)]
-    others += [other for other in _SHARED if PurePosixPath(other).is_relative_to(path)]
-    return f"it overlaps {others[0]}, which belongs to the host or the cluster" if others else None
+def build_archive_script(operands: str) -> str:
+    """Return the sh text that prints the archive of what these words select for tar, and then the warnings."""
+    return _ARCHIVE.format(operands=operands, xattrs=XATTRS, trailer=_TRAILER)

@@ -6,9 +6,11 @@ All work is done on its own file system, in `PATH/.runbook-restore`, so that eac
 2. The file `switching` gets the archive's digest. While it exists, the directory is half restored.
 3. The entries move into `moving-aside`, which then becomes `before-restore-TIME`.
 4. The entries of `restoring` move into place, the directory gets its saved attributes, and `switching` is removed.
+5. The former entries are packed into `PATH/.runbook-restore.before-restore-TIME.tar`, and the work directory goes:
+   MariaDB and Kafka take each directory there for their own.
 
 A rerun with the same archive continues at 3 or 4, and needs no further space. With another archive it begins at 1.
-Only `restoring` is ever deleted. An empty `lost+found` stays in place: mklost+found(8) has reserved blocks for it.
+An empty `lost+found` stays in place: mklost+found(8) has reserved blocks for it.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ aside={aside}; digest={digest}
 [ -d "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
 entries() {{
   from=$1; shift
-  find "$from" -mindepth 1 -maxdepth 1 ! -name {work} ! '(' -name lost+found -type d -empty ')' "$@"
+  find "$from" -mindepth 1 -maxdepth 1 ! -name '{work}*' ! '(' -name lost+found -type d -empty ')' "$@"
 }}
 move() {{ entries "$1" -printf . -exec mv -n -t "$2" -- {{}} +; }}
 pack_attributes() {{ tar -cf - --numeric-owner --format=posix {xattrs} --no-recursion -C "$1" . > "$2"; }}
@@ -77,7 +79,26 @@ set_attributes "$d" "$w/attributes.tar"
 sync
 rm "$switch"
 sync
-rm -rf "$s" "$w/attributes.tar" "$w/former.tar"
+"""
+_PACK = """\
+set -e
+rm -rf "$s" "$switch.new" "$w/attributes.tar" "$w/former.tar" "$w/packing" "$w/packed"
+for former in "$w"/before-restore-*; do
+  [ -d "$former" ] && [ ! -L "$former" ] || continue
+  packed=$w.${{former##*/}}
+  while [ -e "$packed.tar" ]; do packed=$packed+; done
+  (umask 077; tar -cf "$w/packing" --numeric-owner --format=posix --sparse {xattrs} \\
+    --checkpoint=1000 --checkpoint-action=dot -C "$former" .) || {{
+    rm -f "$w/packing"
+    echo "the files are restored, but the former ones cannot be packed: move $w to another disk" >&2; exit 1
+  }}
+  sync
+  mv -T "$w/packing" "$packed.tar"
+  mv -T "$former" "$w/packed"
+  sync
+  rm -rf "$w/packed"
+done
+rmdir "$w"
 """
 
 
@@ -102,9 +123,12 @@ class MountedDirectory(AppDirectory):
     def swap_script(self, now: datetime) -> str:
         """Return the sh text that moves the entries aside and those of `staged` in, or resumes such a switch."""
         aside = quote(self.name_former(now))
-        return self._build_prepare_script() + _SWAP.format(
-            aside=aside, digest=quote(self.digest), work=WORK, xattrs=XATTRS
-        )
+        swap = _SWAP.format(aside=aside, digest=quote(self.digest), work=WORK, xattrs=XATTRS)
+        return self._build_prepare_script() + swap + _PACK.format(xattrs=XATTRS)
+
+    def unmark_script(self) -> str:
+        """Return the sh text that packs what an interrupted restore has left, and removes the switch marker."""
+        return self._build_prepare_script() + _PACK.format(xattrs=XATTRS) + super().unmark_script()
 
     def _build_prepare_script(self) -> str:
         return _PREPARE.format(directory=quote(self.path), work=WORK, staged=WORK_STAGED, switch=WORK_SWITCH)

@@ -1,4 +1,4 @@
-"""The part `data`: the directories of the hosts to which chosen apps write.
+"""The part `data`: the directories, files and volumes of the hosts to which apps write.
 
 Files are copied one after another, so the copy of a running app may match no moment. Owners are kept as numbers, as
 containers see them. Holes, ACLs and extended attributes are kept; hard links become copies.
@@ -7,9 +7,10 @@ containers see them. Holes, ACLs and extended attributes are kept; hard links be
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pandas as pd
@@ -18,21 +19,38 @@ from runbook._util.wording import size
 from runbook.errors import BackupError, HostUnreachable, StepFailed
 from runbook.events import Note
 from runbook.facts.disks import DiskUsage
-from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, WORK, AppDirectory, DirectoryState, objection_to
+from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, WORK, AppDirectory, DirectoryState
 from runbook.operations.backup.data.mount_point import MountedDirectory
-from runbook.operations.backup.data.saving import DataSurvey
+from runbook.operations.backup.data.places import mysql_app, objection_to
+from runbook.operations.backup.data.saving import DataSaver
+from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.summary import TreeSummary
+from runbook.operations.backup.data.survey import DataSurvey
+from runbook.operations.backup.data.volumes import (
+    DataOrigin,
+    StandIn,
+    is_persistent_volume,
+    list_stand_ins,
+    locate_volume,
+    with_stand_ins,
+)
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.diff import ABSENT, before_after
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import write_stream
+from runbook.services.common.host_data import is_host_access
+from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import STATE, App, without_fields
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup, BackupWriter
+from runbook.store.directory import StoreDirectory
 
 RESTORE_DATA = "restore-data"
 """The gate before the data directory of an app is moved aside, and replaced by that of a backup."""
@@ -48,6 +66,7 @@ class DataTarget:
     """A directory, with the links in its path resolved, and the entry that belongs there.
 
     `covers`: the state of each saved directory that is this one or lies within it. `apps` write to any of them.
+    `volume`: the one of Docker that must exist first. `obstacle`: why it cannot be restored in place.
     """
 
     directory: AppDirectory
@@ -55,6 +74,8 @@ class DataTarget:
     state: DirectoryState
     covers: dict[AppDirectory, DirectoryState]
     apps: set[str]
+    volume: str = ""
+    obstacle: str = ""
 
     @property
     def is_continued(self) -> bool:
@@ -64,10 +85,14 @@ class DataTarget:
 
 @dataclass(frozen=True)
 class DataPlan(RestorePlan):
-    """`replaced`: the targets that differ. `switched`: those that an interrupted restore has already put in place."""
+    """`replaced`: the targets that differ. `switched`: those that an interrupted restore has already put in place.
+
+    `stand_ins`: the volumes that get the files of anonymous ones.
+    """
 
     replaced: Sequence[DataTarget] = ()
     switched: Sequence[DataTarget] = ()
+    stand_ins: Sequence[StandIn] = ()
 
 
 class DataPart(RestorablePart):
@@ -86,16 +111,23 @@ class DataPart(RestorablePart):
     def applies(self) -> bool:
         return bool(self.selection.data)
 
+    def is_present(self) -> bool:
+        return bool(self.site.having("marathon"))
+
     def preview(self) -> str:
-        """Describe the selected apps' data directories on the hosts. Raises BackupError if there is none."""
-        survey = DataSurvey(self.hosts, self.selection.data)
-        if not survey.directories:
-            message = "; ".join(f"{item}: {reason}" for item, reason in survey.lacks.items())
-            raise BackupError(message, "name apps that write to a directory of a host that can be reached")
-        return str(survey)
+        return self.preview_for(StoreDirectory(self.site.backups.store or Path()))
+
+    def preview_for(self, store: StoreDirectory) -> str:
+        return self._measure_data(store).preview()
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        return DataSurvey(self.hosts, self.selection.data).save(writer)
+        return self._measure_data(writer.store).save(writer)
+
+    def _measure_data(self, store: StoreDirectory) -> DataSaver:
+        """Find and measure the data of all apps; with `--only`, or if `data` is excluded, of the named ones."""
+        named = self.selection.data
+        only_named = bool(named) and (bool(self.selection.parts) or not self.is_due())
+        return DataSaver(self.hosts, DataSurvey(self.hosts, named, only_named=only_named), store)
 
     def needs(self, backup: Backup) -> list[str]:
         return sorted(directory.entry for directory in self._select_saved(backup))
@@ -106,18 +138,33 @@ class DataPart(RestorablePart):
         """
         differences, replaced, switched, rows = [], [], [], []
         notes = self._list_gaps(backup)
-        for target in self._resolve_targets(backup):
+        targets = self._resolve_targets(backup)
+        for target in targets:
             directory = target.directory
-            if difference := self._compare_directory(backup, target):
+            difference = self._compare_directory(backup, target)
+            if difference and target.obstacle:
+                advice = f"restore it with --data {min(target.apps)} --into PATH, and copy the files"
+                differences.append(replace(difference, obstacle=f"{target.obstacle}; {advice}"))
+            elif difference:
                 differences.append(difference)
                 replaced.append(target)
                 rows.append((directory.host, directory.path, ", ".join(sorted(target.apps)), difference.summary))
-            elif target.state.marked:
+            elif target.state.marked or target.state.has_work:
                 differences.append(Difference(directory.host, directory.item, _FINISH, overwrites=False))
                 switched.append(target)
             elif target.state.staged:
                 notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
-        mounted = [target.directory for target in replaced if target.state.is_mount_point]
+        stand_ins = self._select_stand_ins(backup, targets)
+        for app in self._list_apps_to_attach(stand_ins):
+            differences.append(Difference("marathon", f"volumes of {app}", "mount the restored ones", overwrites=False))
+        notes += [
+            Note.warning(
+                f"{item.app} gets the Docker parameter volume={item.volume}:{item.inside}, and a constraint for "
+                f"{item.host}, because each task starts with an empty anonymous volume. Add both to your definition"
+            )
+            for item in stand_ins
+            if any((target.directory.host, target.volume) == (item.host, item.volume) for target in replaced)
+        ]
         if any(target.state.kind != "absent" and not target.state.is_mount_point for target in replaced):
             notes.append(
                 Note.warning(
@@ -125,20 +172,18 @@ class DataPart(RestorablePart):
                 )
             )
         question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
-        if mounted:
-            question += f", or in a mount point DIRECTORY/{WORK}/before-restore-TIME"
+        if mounted := [target.directory for target in replaced if target.state.is_mount_point]:
+            question += f", or in a mount point DIRECTORY/{WORK}.before-restore-TIME.tar"
         notes += [
             Note.warning(
-                f"{directory} is a mount point: its files move to {WORK}/before-restore-TIME within it, which no "
-                "backup saves. To undo the restore, stop the app, move the restored files out, and then these back. "
-                f"If the app rejects or changes files that are not its own, move {WORK} to another disk before you "
-                "start it"
+                f"{directory} is a mount point: its files are packed into {WORK}.before-restore-TIME.tar within it, "
+                "which no backup saves. To undo the restore, stop the app, move the restored files out, and unpack that"
             )
             for directory in mounted
         ]
         table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
         requests = (GateRequest(RESTORE_DATA, question, table),) if rows else ()
-        return DataPlan(tuple(differences), requests, tuple(notes), replaced, switched)
+        return DataPlan(tuple(differences), requests, tuple(notes), replaced, switched, stand_ins)
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         """Return two claims for each directory to replace: nothing writes to it, and it can be replaced."""
@@ -158,7 +203,7 @@ class DataPart(RestorablePart):
         errors: dict[str, HostUnreachable] = {}
         for directory in self._select_saved(backup):
             try:
-                if directory.host not in errors and directory.examine(self.hosts).marked:
+                if directory.host not in errors and self._locate(backup, directory)[0].examine(self.hosts).marked:
                     marked.append(directory.item)
             except HostUnreachable as error:
                 errors[directory.host] = error
@@ -175,6 +220,10 @@ class DataPart(RestorablePart):
         for target in plan.replaced:
             if target.is_continued:
                 continue
+            if target.volume:
+                self._run_script(
+                    target, f"cat >/dev/null\ndocker volume create --name {quote(target.volume)}", "create"
+                )
             if not self._has_attributes(backup, target, self._unpack_archive(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
         require(self._build_unused_precondition(target) for target in plan.replaced)  # unpacking may have taken hours
@@ -191,7 +240,30 @@ class DataPart(RestorablePart):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
         for target in (*plan.replaced, *plan.switched):
             self._run_script(target, target.directory.unmark_script(), "finish")
+        self._attach_stand_ins(plan.stand_ins)
         return reasons
+
+    def _select_stand_ins(self, backup: Backup, targets: Sequence[DataTarget]) -> list[StandIn]:
+        """Return the stand-ins that are among the targets."""
+        volumes = {(target.directory.host, target.volume) for target in targets if not target.obstacle}
+        return [item for item in list_stand_ins(backup).values() if (item.host, item.volume) in volumes]
+
+    def _list_apps_to_attach(self, stand_ins: Sequence[StandIn]) -> dict[str, App]:
+        """Return the new definition of each suspended app in Marathon that lacks its stand-ins."""
+        if not stand_ins:
+            return {}
+        with Marathon.of(self.site) as marathon:
+            apps = [app for name in sorted({item.app for item in stand_ins}) if (app := marathon.find(name))]
+        suspended = [without_fields(app, STATE) for app in apps if not app["instances"]]
+        return {app["id"]: new for app in suspended if (new := with_stand_ins(self.site, app, stand_ins)) != app}
+
+    def _attach_stand_ins(self, stand_ins: Sequence[StandIn]) -> None:
+        """Add the stand-ins to their suspended apps in Marathon. No task starts or ends."""
+        for definition in self._list_apps_to_attach(stand_ins).values():
+            step = DeployedApp(self.site, definition)
+            with Marathon.of(self.site) as marathon:
+                step.prepare(marathon)
+                step.verify(marathon, None, step.apply(marathon, Change("mount the restored volumes")))
 
     def _unpack_archive(self, backup: Backup, target: DataTarget) -> TreeSummary:
         """Unpack an archive into `staged` on the host, and return its summary. Raises StepFailed if it differs."""
@@ -230,12 +302,17 @@ class DataPart(RestorablePart):
 
     def _select_saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
         """Return the apps of each selected directory. Raises BackupError for an unknown app or host."""
-        recorded = [backup.entry(name).facts for name in backup.names("data/")]
-        saved = {AppDirectory(item["host"], item["path"]): set(item["apps"]) for item in recorded}
+        origins = {DataOrigin.of(backup, name): backup.entry(name).facts["apps"] for name in backup.names("data/")}
+        saved = {origin.name: set(apps) for origin, apps in origins.items()}
         named = set(self.selection.data)
         if unknown := named.difference(*saved.values()):
             raise BackupError(f"backup {backup.id} has no data of {min(unknown)}", "use another backup")
         chosen = {directory: apps for directory, apps in saved.items() if not named or apps & named}
+        empty = backup.manifest.health(self.name).empty
+        for origin, apps in origins.items():
+            # The part `database` needs MySQL to run, so its further mounts are restored only by name.
+            if (origin.inside and origin.name.item in empty) or (mysql_app(self.site) in apps and not named):
+                chosen.pop(origin.name, None)
         for directory, apps in chosen.items():
             backup.entry(directory.entry)  # its facts must match its name, which has no `..`
             if directory.host not in self.site.names.values():
@@ -249,11 +326,12 @@ class DataPart(RestorablePart):
     def _resolve_targets(self, backup: Backup) -> list[DataTarget]:
         """Return a target for each selected directory, with nested ones merged. Raises BackupError, HostUnreachable."""
         saved = self._select_saved(backup)
-        states = {}
+        states, located = {}, {}
         for directory in saved:
             self._require_finished(backup, directory)
             try:
-                states[directory] = directory.examine(self.hosts)
+                located[directory] = self._locate(backup, directory)
+                states[directory] = located[directory][0].examine(self.hosts)
             except HostUnreachable as error:
                 hint = (
                     f"bring {directory.host} back, or give its name to a new host; {_build_hint(saved, directory.host)}"
@@ -261,20 +339,55 @@ class DataPart(RestorablePart):
                 raise HostUnreachable(f"{directory} cannot be restored: {error.message}", hint) from error
         targets: list[DataTarget] = []
         for directory, state in sorted(states.items(), key=lambda item: item[1].resolved):  # parents first
-            resolved = AppDirectory(directory.host, state.resolved)
-            if objection := objection_to(self.site, resolved.path):
-                raise BackupError(
-                    f"{resolved} is not restored: {objection}",
-                    f"get {directory.entry} with `runbook backup extract`, and unpack it by hand",
-                )
-            if outer := next((target for target in targets if target.directory.contains(resolved)), None):
-                outer.covers[directory] = state
+            place, volume, obstacle = located[directory]
+            resolved = replace(place, path=state.resolved)
+            if is_persistent_volume(place.path) and state.kind == "absent":
+                obstacle = "Mesos has removed this persistent volume, and a new one has another path"
+            obstacle = obstacle or self._find_objection(backup, directory, place, resolved)
+            if outer := next(
+                (item for item in targets if item.directory.contains(resolved) and not item.obstacle), None
+            ):
+                outer.covers[place] = state
                 outer.apps |= saved[directory]
                 continue
-            if state.is_mount_point:
+            if state.is_mount_point and not isinstance(place, AppFile):
                 resolved = MountedDirectory(resolved.host, resolved.path, backup.entry(directory.entry).sha256)
-            targets.append(DataTarget(resolved, directory.entry, state, {directory: state}, saved[directory]))
+            covers = {place: state}
+            targets.append(DataTarget(resolved, directory.entry, state, covers, saved[directory], volume, obstacle))
         return targets
+
+    def _locate(self, backup: Backup, name: AppDirectory) -> tuple[AppDirectory, str, str]:
+        """Return where an entry belongs today, the volume of Docker to create for it, and any obstacle."""
+        origin, host = DataOrigin.of(backup, name.entry), self.hosts.reading(name.host)
+        if origin.is_file:
+            return AppFile(name.host, name.path), "", ""
+        source = AppDirectory(name.host, origin.source or origin.path)
+        if not origin.volume:
+            return source, "", ""
+        if origin.driver:
+            return source, "", f"only its driver, {origin.driver}, can mount this volume"
+        if not origin.inside:
+            return AppDirectory(name.host, locate_volume(host, origin.volume)), origin.volume, ""
+        stand_ins = list_stand_ins(backup)
+        own = [item for item in stand_ins.values() if item.app == stand_ins[name.entry].app]
+        if len(set(own)) < len(own):
+            return source, "", "several tasks on one host had anonymous volumes, which no definition can give back"
+        if source.path in source.mounts(self.hosts):
+            return source, "", ""  # its task still runs, so it can only be compared
+        volume = stand_ins[name.entry].volume
+        return AppDirectory(name.host, locate_volume(host, volume)), volume, ""
+
+    def _find_objection(self, backup: Backup, name: AppDirectory, place: AppDirectory, resolved: AppDirectory) -> str:
+        """Return why a restore must not write to a place, if so. Raises BackupError if a link is the cause."""
+        origin = DataOrigin.of(backup, name.entry)
+        is_volume = bool(origin.volume) and place.path.endswith("/_data") and resolved.path.endswith("/_data")
+        if is_volume or (is_persistent_volume(place.path) and is_persistent_volume(resolved.path)):
+            return ""
+        objection = objection_to(self.site, resolved.path)
+        if objection and not objection_to(self.site, place.path):
+            hint = f"get {name.entry} with `runbook backup extract`, and unpack it by hand"
+            raise BackupError(f"{resolved} is not restored: {objection}", hint)
+        return objection or ""
 
     def _require_finished(self, backup: Backup, directory: AppDirectory) -> None:
         if backup.entry(directory.entry).facts.get("unfinished"):
@@ -302,8 +415,9 @@ class DataPart(RestorablePart):
 
         if target.state.kind == "absent":
             return difference(ABSENT, "create")
-        if target.state.kind == "other":
-            return difference("no directory")
+        kind = "file" if isinstance(directory, AppFile) else "directory"
+        if target.state.kind != kind:
+            return difference(f"no {kind}")
         if target.is_continued:
             return difference("half restored", _FINISH)
         if target.state.switching is not None:
@@ -335,11 +449,15 @@ class DataPart(RestorablePart):
         def evaluate() -> CheckOutcome:
             with Marathon.of(self.site) as marathon:
                 apps = [app for name in names if (app := marathon.find(name))]
-            if active := [app.id for app in map(MarathonApp.of, apps) if app.instances or app.may_run]:
+                pods = [pod for pod in marathon.pods() if pod["id"] in names] if len(apps) < len(names) else []
+            active = [app.id for app in map(MarathonApp.of, apps) if app.instances or app.may_run]
+            active += [pod["id"] for pod in pods if (pod.get("scaling") or {}).get("instances", 1)]
+            if active:
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
             mounts = directory.mounts(self.hosts)
-            if used := [mount for mount in mounts if overlap(mount, directory.path)]:
+            # An agent that watches the host may have `/` or Docker's directory.
+            if used := [mount for mount in mounts if overlap(mount, directory.path) and not is_host_access(mount)]:
                 return CheckOutcome(
                     False, f"a running container mounts {used[0]}", hint="stop that container", final=True
                 )

@@ -28,7 +28,6 @@ from runbook.remote.checks import CheckOutcome, Precondition, unmet
 from runbook.remote.gates.rounds import ROUNDS
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.marathon.definitions import app_id
 from runbook.services.mysql.catalog import ReferringKey, list_items, referring_keys, table_sizes
 from runbook.services.mysql.connections import ClientNames, connections
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
@@ -85,8 +84,6 @@ class DatabasePart(RestorablePart):
 
     def _name_unsaved_mounts(self, server: ContainedServer) -> list[str]:
         """Describe the mounts of the server's container that no part saves, such as its settings."""
-        if app_id(self.site.mysql.app) in self.selection.data:
-            return []  # the part `data` accounts for them
         host = server.session.name
         answer = None
         with suppress(*ARCHIVE_ERRORS):  # the dump is whole by now
@@ -96,7 +93,8 @@ class DatabasePart(RestorablePart):
         return [
             f"MySQL's files on {host} in {mount}: keep your own copy"
             for mount in list_mounts(answer.value)
-            if mount.inside != DATA
+            if not mount.is_writable  # otherwise the part `data` saves it
+            and mount.inside != DATA
             and mount.source != self.site.mysql.volume
             and not is_below(PurePosixPath(mount.source), known_paths(self.site))
         ]

@@ -1,4 +1,4 @@
-"""Save ZooKeeper's directory, and images.
+"""Save ZooKeeper's directory, installed files, and images.
 
 Sources: tar(1) of 1.26; `docker save` of 1.11.
 """
@@ -10,6 +10,7 @@ from contextlib import closing
 from functools import partial
 
 from runbook.operations.backup.software.harvest import COUNT, Harvest
+from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.software.inventory import UsedImage
 from runbook.operations.backup.software.parsing import parse_image, parse_zookeeper
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
@@ -35,6 +36,16 @@ _DIGEST = (
 )
 _ARCHIVE = pipeline("listed", "tar -czhf - --hard-dereference --transform='s,^[.],zookeeper,' -T -") + "\n"
 
+_INSTALLED = r"""
+set -e; cd /
+paths=$({listing})
+files=$(printf '%s\n' "$paths" | while IFS= read -r path; do [ ! -f ".$path" ] || printf '%s\n' ".$path"; done)
+[ -n "$files" ] || {{ echo 'none of its files was found' >&2; exit 1; }}
+listed() {{ printf '%s\n' "$files" | LC_ALL=C sort -u; }}
+"""
+_INSTALLED_DIGEST = pipeline("listed", r"xargs -d '\n' sha256sum", "sha256sum") + "\n"
+_INSTALLED_ARCHIVE = pipeline("listed", "tar -chf - --hard-dereference --no-unquote -T -", "gzip -1") + "\n"
+
 _IMAGE = """\
 docker save {name} || exit
 [ "$(docker inspect --type image -f '{{{{.Id}}}}' {name})" = {id} ] || {{ echo the tag was moved >&2; exit 1; }}
@@ -59,14 +70,30 @@ def zookeeper_scripts(site: Site) -> tuple[str, str]:
 
 def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> None:
     """Add an archive of a host's ZooKeeper to `harvest`, or reuse an earlier equal one. Raises RunbookError."""
-    digest, archive = zookeeper_scripts(hosts.site.on(host))
+    scripts = zookeeper_scripts(hosts.site.on(host))
+    _save_files(harvest, hosts, host, zookeeper_file(version), "ZooKeeper's directory", scripts)
+
+
+def installed_scripts(files: InstalledFiles) -> tuple[str, str]:
+    """Return the sh texts that print a digest of installed files, and an archive of them. Links become copies."""
+    listed = _INSTALLED.format(listing=files.listing)
+    return listed + _INSTALLED_DIGEST, listed + _INSTALLED_ARCHIVE
+
+
+def save_installed(harvest: Harvest, hosts: Hosts, host: str, files: InstalledFiles) -> None:
+    """Add an archive of installed files to `harvest`, or reuse an earlier equal one. Raises RunbookError."""
+    _save_files(harvest, hosts, host, files.file, str(files), installed_scripts(files))
+
+
+def _save_files(harvest: Harvest, hosts: Hosts, host: str, file: str, title: str, scripts: tuple[str, str]) -> None:
+    digest, archive = scripts
     checksum, _, paths = hosts.only(host).run_checked(digest)[host].partition("\n")
     identity, listed = checksum[:64], paths.splitlines()
-    if not harvest.reuse(zookeeper_file(version), identity, counted=True):
+    if not harvest.reuse(file, identity, counted=True):
         parser = partial(parse_zookeeper, identity, listed=listed)
-        stream = read_stream(hosts.session(host), archive, "ZooKeeper's directory")
+        stream = read_stream(hosts.session(host), archive, title)
         with closing(stream):
-            harvest.add(zookeeper_file(version), identity, stream, parser, host, **{COUNT: len(listed)})
+            harvest.add(file, identity, stream, parser, host, **{COUNT: len(listed)})
 
 
 def image_script(image: UsedImage) -> str:

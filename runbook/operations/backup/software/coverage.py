@@ -26,9 +26,10 @@ def lacking(software: HostSoftware, entries: Collection[str]) -> Iterator[str | 
     """Describe each piece of a host's software that the backup's `entries` lack. A failure yields `Unknown`."""
     if software.failure:
         yield Unknown(mask(software.failure))
-    yield from software.lacks
+    yield from (*software.lacks, *software.unsavable)
     files = {package.file: f"package {package}" for package in sorted(software.packages)}
     if software.zookeeper:
         files[zookeeper_file(software.zookeeper)] = f"ZooKeeper's directory (version {software.zookeeper})"
     files |= {image.file: f"image {image}" for image in sorted(software.images)}
+    files |= {installed.file: str(installed) for installed in sorted(software.installed)}
     yield from (text for file, text in files.items() if entry_name(file) not in entries)

@@ -15,8 +15,10 @@ from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.containers import running_containers
 from runbook.facts.files import PathStatus, RealPath
 from runbook.facts.images import InspectedImage
-from runbook.facts.packages import PackageBuild, Providers
+from runbook.facts.packages import PackageBuild, Providers, installed_version
 from runbook.facts.system import ProgramPath
+from runbook.operations.backup.exclusions import is_excluded
+from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.software.rebuilding import REBUILT
 from runbook.remote.hosts import Hosts
 from runbook.services.versions.docker_package import installed_docker
@@ -24,9 +26,8 @@ from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.site import HostParameters, Site
 from runbook.site.roles import ROLES
 from runbook.steps.images import familiar
-from runbook.steps.installing import DOCKER, MARATHON, MESOS, in_container, installed_as, package_manager, unpackaged
+from runbook.steps.installing import DOCKER, MARATHON, MESOS, in_container, package_manager, unpackaged
 
-ONLY_RPM = "only RPM packages are saved"
 JAVA = "java"
 """The key of Java among the names of packages."""
 
@@ -104,7 +105,7 @@ class HostSoftware:
     zookeeper: its version; `unknown` without a jar; empty if the host has none.
     lacks: what a new host needs and no backup can have. failure: why the rest is incomplete.
     has_java: whether a Java is in PATH, from a package or not.
-    unsavable: what the host has and the runbook never saves, such as packages of dpkg: the text, by its item.
+    installed: what has no RPM package. unsavable: by item, why the files of something on the host are not known.
     """
 
     needs: Mapping[str, tuple[PackageInUse, ...]]
@@ -114,6 +115,7 @@ class HostSoftware:
     failure: str = ""
     has_java: bool = False
     unsavable: Mapping[str, str] = field(default_factory=dict)
+    installed: frozenset[InstalledFiles] = frozenset()
 
     @classmethod
     def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
@@ -122,19 +124,44 @@ class HostSoftware:
         has_rpm = package_manager(facts) == "rpm"
         software = _read_rpm_software(site, host, facts) if has_rpm else _read_non_rpm_software(site, host, facts)
         if "zookeeper" in host.roles and not in_container(facts, "zookeeper"):
-            software = _add_zookeeper(software, facts, site.zookeeper.home, has_rpm)
+            software = _add_zookeeper(software, facts, site.zookeeper.home)
         try:
-            if "docker" in host.roles:
-                return replace(software, images=_list_used_images(facts, [image.tag for image in site.images.values()]))
+            if "docker" in host.roles or _has_contained_daemon(host, facts):
+                tags = [image.tag for image in site.images.values()]
+                software = replace(software, images=_list_used_images(facts, tags))
         except FactUnknown as error:
             if site.docker.package in software.needs or facts.value(ProgramPath("docker")) is not None:
-                return replace(software, failure=f"Docker does not answer: {error.cause}")
-        return software
+                software = replace(software, failure=f"Docker does not answer: {error.cause}")
+        return software._drop_excluded(site)
+
+    def _drop_excluded(self, site: Site) -> HostSoftware:
+        def is_wanted(item: str) -> bool:
+            return not is_excluded(site, name_exclusion(item))
+
+        return replace(
+            self,
+            needs={name: builds for name, builds in self.needs.items() if is_wanted("Java" if name == JAVA else name)},
+            zookeeper=self.zookeeper if is_wanted("ZooKeeper") else "",
+            images=frozenset(image for image in self.images if is_wanted(image.item)),
+            unsavable={item: reason for item, reason in self.unsavable.items() if is_wanted(item)},
+            installed=frozenset(files for files in self.installed if is_wanted(files.item)),
+        )
 
     @property
     def packages(self) -> frozenset[PackageInUse]:
         """All packages of `needs`."""
         return frozenset().union(*self.needs.values())
+
+
+def name_exclusion(item: str) -> str:
+    """Return the entry of `backups.exclude` for an item of the part."""
+    return f"software:{item.removeprefix('package ').removeprefix('image ')}"
+
+
+def _has_contained_daemon(host: HostParameters, facts: HostFacts) -> bool:
+    """Return whether a daemon of the host's roles runs in a container, whose image is then its software."""
+    units = {"zookeeper", *MESOS, *MARATHON}.intersection(role.replace("_", "-") for role in host.roles)
+    return any(in_container(facts, unit) for unit in sorted(units))
 
 
 def _read_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
@@ -145,43 +172,63 @@ def _read_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -> Ho
     names = packages_of(site, host)
     installed = _find_providers(facts, names)
     roots = {name: [build for build in installed if build.name == name] for name in names}
-    lacks, unsavable, java = [], {}, ""
-    if _needs_java(host, facts):
+    java = ""
+    owners: list[PackageBuild] = []
+    if has_java := _needs_java(host, facts):
         java, owners = _find_java(facts)
         roots[JAVA] = [owner for owner in owners if owner not in minimal][:1]
-        if not owners:
-            lacks.append(f"Java, which belongs to no package ({java or 'it is not in PATH'})")
     needs = {
         key: tuple(map(PackageInUse.of, _add_dependencies(facts, builds, minimal)))
         for key, builds in roots.items()
         if builds
     }
-    for name in (name for name in names if name not in needs):
-        if daemon := unpackaged(facts, _map_packages_to_units(site)[name]):
-            support, _ = daemon
-            unsavable[f"package {name}"] = f"package {name}: {support.cause}"
-        else:
-            lacks.append(f"package {name}, which is not installed")
-    return HostSoftware(needs, lacks=tuple(lacks), has_java=bool(java), unsavable=unsavable)
+    software = HostSoftware(needs, has_java=bool(java))
+    if has_java and not owners:
+        software = _add_java(software, java)
+    return _add_unpackaged(software, site, facts, [name for name in names if name not in needs])
 
 
 def _read_non_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
-    """Return the software of a host without RPM: every package is `unsavable`, named with its version if known."""
-    unsavable = {}
+    """Return the software of a host without RPM: the installed files of dpkg's packages, and of Java."""
+    installed, others = set(), []
     for name in packages_of(site, host):
-        try:
+        package = None
+        if package_manager(facts) == "dpkg":
             docker = installed_docker(facts, name) if name == site.docker.package else None
-            package = " ".join(docker or (name, installed_as(facts, name, None))).strip()
-            daemons = (in_container(facts, unit) for unit in _map_packages_to_units(site)[name] if unit not in DOCKER)
-            if package == name and (daemon := next(filter(None, daemons), None)):
-                unsavable[f"package {name}"] = f"package {name}: it runs in the container {daemon.container.name}"
-                continue
-        except FactUnknown:
-            package = name
-        unsavable[f"package {name}"] = f"package {package}: {ONLY_RPM}"
+            package = docker or (name, installed_version(facts, name))
+        if package and package[1]:
+            installed.add(InstalledFiles.of_package(*package))
+        else:
+            others.append(name)
+    software = HostSoftware({}, installed=frozenset(installed))
     if _needs_java(host, facts):
-        unsavable["Java"] = f"Java: {ONLY_RPM}"
-    return HostSoftware({}, unsavable=unsavable)
+        software = _add_java(software, _locate_java(facts))
+    return _add_unpackaged(software, site, facts, others)
+
+
+def _add_java(software: HostSoftware, path: str) -> HostSoftware:
+    """Return a copy of `software` with the files of the Java at a real path, or with why it cannot be saved."""
+    if not path:
+        return replace(software, lacks=(*software.lacks, "Java, which belongs to no package (it is not in PATH)"))
+    home = path.removesuffix("/bin/java").removesuffix("/jre")
+    if home in ("", "/usr", "/usr/local", path):
+        unsavable = {**software.unsavable, "Java": f"{path} has neither an RPM package nor a directory of its own"}
+        return replace(software, has_java=True, unsavable=unsavable)
+    return replace(software, has_java=True, installed=software.installed | {InstalledFiles.of_java(home)})
+
+
+def _add_unpackaged(software: HostSoftware, site: Site, facts: HostFacts, names: Iterable[str]) -> HostSoftware:
+    """Return a copy of `software` that accounts for these packages, which the host's roles need and it lacks."""
+    lacks, unsavable = list(software.lacks), dict(software.unsavable)
+    for name in names:
+        units = _map_packages_to_units(site)[name]
+        if any(in_container(facts, unit) for unit in units if unit not in DOCKER):
+            continue
+        if unpackaged(facts, units):
+            unsavable[f"package {name}"] = "it was installed without a package, so its files are not known"
+        else:
+            lacks.append(f"package {name}, which is not installed")
+    return replace(software, lacks=tuple(lacks), unsavable=unsavable)
 
 
 def _map_packages_to_units(site: Site) -> dict[str, tuple[str, ...]]:
@@ -195,16 +242,16 @@ def _needs_java(host: HostParameters, facts: HostFacts) -> bool:
     return "marathon" in host.roles and not in_container(facts, "marathon")
 
 
-def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str, has_rpm: bool) -> HostSoftware:
-    """Return a copy of `software` with the version of the ZooKeeper in `home`, or with why it cannot be saved."""
+def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str) -> HostSoftware:
+    """Return a copy of `software` with the version of the ZooKeeper in `home`, and any jars elsewhere."""
     version = _read_zookeeper_version(facts, home)
     if version not in ("", "unknown"):
         return replace(software, zookeeper=version)
-    if not has_rpm:  # Debian's package keeps the jars in /usr/share/java
-        text = f"ZooKeeper: its jar is not in its directory {home}, and {ONLY_RPM}"
-        return replace(software, unsavable={**software.unsavable, "ZooKeeper": text})
-    text = f"ZooKeeper's {'jar' if version else 'zkServer.sh'}, which is not in its directory {home}"
-    return replace(software, zookeeper=version, lacks=(*software.lacks, text))
+    if not version and package_manager(facts) == "rpm":
+        return replace(
+            software, lacks=(*software.lacks, f"ZooKeeper's zkServer.sh, which is not in its directory {home}")
+        )
+    return replace(software, zookeeper=version, installed=software.installed | {InstalledFiles.of_zookeeper()})
 
 
 def packages_of(site: Site, host: HostParameters) -> list[str]:
@@ -234,10 +281,15 @@ def _add_dependencies(
     return known
 
 
+def _locate_java(host: HostFacts) -> str:
+    """Return the real path of the `java` in PATH; empty if there is none."""
+    link = host.value(ProgramPath("java"))
+    return host.need(RealPath(link)) if link else ""
+
+
 def _find_java(host: HostFacts) -> tuple[str, list[PackageBuild]]:
     """Return the real path of the `java` in PATH, or nothing; and the packages that may have brought a Java."""
-    link = host.value(ProgramPath("java"))
-    path = host.need(RealPath(link)) if link else ""
+    path = _locate_java(host)
     owners = _find_providers(host, [path or "/usr/bin/java"])
     return path, owners or _find_providers(host, ["java-headless", "jre-headless", "jre"])
 

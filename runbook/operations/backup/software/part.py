@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
@@ -10,11 +10,12 @@ import msgspec
 
 from runbook._util.wording import first, plural
 from runbook.errors import BackupError
+from runbook.operations.backup.exclusions import advise_excluding, describe_excluded, is_excluded
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.software import inventory
-from runbook.operations.backup.software.archives import save_image, save_zookeeper, zookeeper_file
+from runbook.operations.backup.software.archives import save_image, save_installed, save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.harvest import PART, Harvest, entry_name
-from runbook.operations.backup.software.inventory import JAVA, HostSoftware, PackageInUse, UsedImage
+from runbook.operations.backup.software.inventory import JAVA, HostSoftware, PackageInUse, UsedImage, name_exclusion
 from runbook.operations.backup.software.packages import save_packages
 from runbook.secrets import mask
 from runbook.site import ROLES, Site
@@ -35,9 +36,9 @@ class ClusterSoftware:
         self.packages = {package: names for package, names in builds.items() if most_common[package.file] == package}
         self.other_builds = {package: names for package, names in builds.items() if package not in self.packages}
         self.images: dict[UsedImage, list[str]] = self._group_hosts_by(lambda software: sorted(software.images))
-        self.zookeeper = next(
-            iter(self._group_hosts_by(lambda software: filter(None, [software.zookeeper])).items()), None
-        )
+        self.zookeepers = self._group_hosts_by(lambda software: filter(None, [software.zookeeper]))
+        self.zookeeper = next(iter(self.zookeepers.items()), None)
+        self.installed = self._group_hosts_by(lambda software: sorted(software.installed))
 
     def _group_hosts_by(self, things: Callable[[HostSoftware], Iterable[T]]) -> dict[T, list[str]]:
         """Return the names of the hosts by each thing that `things` lists for them, the most common thing first."""
@@ -70,6 +71,7 @@ class ClusterSoftware:
         items = {f"host {name}" for name in self.hosts}
         items.update(package.item for package in self.packages)
         items.update(image.item for image in self.images)
+        items.update(files.item for files in self.installed)
         if self.zookeeper:
             items.add(_ZOOKEEPER_ITEM)
         if self.java:
@@ -77,14 +79,18 @@ class ClusterSoftware:
         return items
 
     @property
-    def unsavable(self) -> set[str]:
-        """The items that some host has in a form that no backup saves."""
-        return {item for software in self.hosts.values() for item in software.unsavable}
+    def unsavable(self) -> dict[str, str]:
+        """The reason for each item that some host has in a form that no backup saves."""
+        return {
+            item: f"{name}: {reason}; install a package of it, {advise_excluding(name_exclusion(item))}"
+            for name, software in self.hosts.items()
+            for item, reason in software.unsavable.items()
+        }
 
     def absent(self, items: set[str]) -> set[str]:
-        """Return those of `items` that no host has. A Java without a package cannot be saved, but is not absent."""
+        """Return those of `items` that no host has."""
         has_java = any(software.has_java for software in self.hosts.values())
-        return items - self.items - self.unsavable - ({_JAVA_ITEM} if has_java else set())
+        return items - self.items - self.unsavable.keys() - ({_JAVA_ITEM} if has_java else set())
 
 
 class SoftwarePart(Part):
@@ -95,19 +101,22 @@ class SoftwarePart(Part):
     def preview(self) -> str:
         cluster = self._read_cluster_software()
         text = _describe_counts(len(cluster.packages), bool(cluster.zookeeper), len(cluster.images))
+        text += self._describe_installed(cluster, ())
         return f"{text}; cannot examine {first(list(cluster.unread), 3)}" if cluster.unread else text
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         """Add the hosts' packages, ZooKeeper, images and their index to `writer`. Return the summary with its lacks."""
         cluster, harvest = self._read_cluster_software(), Harvest(writer)
         save_packages(harvest, self.hosts, cluster.packages)
-        if cluster.zookeeper:
-            version, holders = cluster.zookeeper
+        for files, holders in cluster.installed.items():
+            harvest.take(files.item, holders, partial(save_installed, harvest, self.hosts, files=files))
+        for version, holders in cluster.zookeepers.items():
             harvest.take(_ZOOKEEPER_ITEM, holders, partial(save_zookeeper, harvest, self.hosts, version=version))
         for image, holders in cluster.images.items():
             harvest.take(image.item, holders, partial(save_image, harvest, self.hosts, image=image))
         lost = cluster.absent(_list_needed_items(self.site) & harvest.held_before)  # such as after a disk was replaced
-        lacks = dict.fromkeys(lost, "found on no host; an earlier backup has it") | cluster.unread | harvest.lacks
+        lacks = dict.fromkeys(lost, "found on no host; an earlier backup has it") | cluster.unread
+        lacks |= cluster.unsavable | harvest.lacks
         contents = _build_contents(cluster, writer, lacks)
         writer.add_json(entry_name(CONTENTS), msgspec.to_builtins(contents))
         writer.uncovered += _describe_uncovered(cluster)
@@ -115,8 +124,14 @@ class SoftwarePart(Part):
         rebuilt = [f"{package.name}-{package.version}" for package in contents.packages if package.rebuilt]
         if rebuilt:
             text += f"; rebuilt from installed files: {first(rebuilt, 5)}"
-        summary = {"text": text, "rebuilt": rebuilt, "holds": sorted(cluster.items - lacks.keys()), "lacks": lacks}
-        return {**summary, "unsavable": sorted(cluster.unsavable)} if cluster.unsavable else summary
+        text += self._describe_installed(cluster, lacks)
+        return {"text": text, "rebuilt": rebuilt, "holds": sorted(cluster.items - lacks.keys()), "lacks": lacks}
+
+    def _describe_installed(self, cluster: ClusterSoftware, lacks: Collection[str]) -> str:
+        """Return the words on installed files and on exclusions that end the line of the part."""
+        items = sorted({files.item for files in cluster.installed}.difference(lacks))
+        excluded = (text.removeprefix(f"{PART}:") for text in self.site.backups.exclude if text.startswith(f"{PART}:"))
+        return (f"; the installed files of {first(items, 5)}" if items else "") + describe_excluded(excluded)
 
     def _read_cluster_software(self) -> ClusterSoftware:
         """Return the software of all hosts. Raises BackupError if no host could be read."""
@@ -139,7 +154,7 @@ def _list_needed_items(site: Site) -> set[str]:
         items.add(_ZOOKEEPER_ITEM)
     if any("java" in ROLES[role].tools for host in site.hosts for role in host.roles):
         items.add(_JAVA_ITEM)
-    return items
+    return {item for item in items if not is_excluded(site, name_exclusion(item))}
 
 
 def _build_contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str, str]) -> SoftwareContents:
@@ -167,12 +182,9 @@ def _build_contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mappi
 
 
 def _describe_uncovered(cluster: ClusterSoftware) -> list[str]:
-    """Describe the software that is not saved, such as other builds and versions, each with its hosts."""
+    """Describe the software that is not saved, such as other builds, each with its hosts."""
     hosts = {f"another build of {package}": names for package, names in cluster.other_builds.items()}
     for name, software in cluster.hosts.items():
-        texts = [*software.lacks, *software.unsavable.values()]
-        if cluster.zookeeper and software.zookeeper not in ("", cluster.zookeeper[0]):
-            texts.append(f"ZooKeeper's directory (version {software.zookeeper})")
-        for text in texts:
+        for text in software.lacks:
             hosts.setdefault(text, []).append(name)
     return [f"{first(names, 3)}: {text}" for text, names in hosts.items()]

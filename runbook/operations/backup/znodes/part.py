@@ -1,4 +1,4 @@
-"""Marathon's state in ZooKeeper. It is restored only on request: when the state is lost, or to undo an upgrade.
+"""Marathon's state in ZooKeeper, and that of `others`. It is restored only on request, as after a loss.
 
 - A leader caches the state, so all instances must be stopped while it is written (`EntityStoreCache.scala`).
 - Marathon kills each task of its framework that the state does not list (`TaskStatusUpdateProcessorImpl.scala`).
@@ -10,11 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 import pandas as pd
 from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
+from kazoo.security import Permissions
 
 from runbook._util.wording import first, plural, size
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
@@ -23,6 +25,7 @@ from runbook.facts.files import FileText
 from runbook.facts.system import Platform
 from runbook.facts.units import Unit
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.znodes.others import KIND, OtherTrees, list_saved, name_entry, read_tree
 from runbook.operations.backup.znodes.scratch_zookeeper import scratch_zookeeper
 from runbook.operations.backup.znodes.summary import StateSummary, StoredTasks
 from runbook.operations.backup.znodes.tree import (
@@ -70,7 +73,11 @@ _MALFORMED = (BadArgumentsError, InvalidACLError, NodeExistsError, NoNodeError)
 
 
 class MarathonZnodes(RestorablePart):
-    """The znodes below `marathon.zk_path`, with their data and ACLs."""
+    """The znodes below `marathon.zk_path`, with their data and ACLs, and the trees of other programs.
+
+    A restore replaces the trees that the selection names. Without names, it replaces Marathon's, and creates the others
+    that are missing: Marathon's loss is no reason to take Kafka back in time.
+    """
 
     name = "znodes"
     is_in_use = True
@@ -87,10 +94,34 @@ class MarathonZnodes(RestorablePart):
     def preview(self) -> str:
         with self._open_tree() as tree:
             if not tree.zookeeper.exists(tree.root):
-                return f"{tree.root} does not exist"
-            return f"the znodes below {tree.root}"
+                return f"{tree.root} does not exist{self._others.describe()}"
+            return f"the znodes below {tree.root}{self._others.describe()}"
+
+    @property
+    def _others(self) -> OtherTrees:
+        return OtherTrees(self.site)
+
+    def _restores_marathon(self, backup: Backup) -> bool:
+        return not self.selection.znodes and ENTRY in backup.manifest.entries
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
+        return _join_summaries(self._save_marathon(writer), self._others.save(writer))
+
+    def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
+        own = self._save_marathon(writer) if _replaces_state(plan) else {"text": "none of Marathon", "holds": []}
+        return _join_summaries(
+            own, self._others.save(writer, _list_trees(item for item in plan.feasible if item.overwrites))
+        )
+
+    def needs(self, backup: Backup) -> list[str]:
+        """Return the selected entries. Raises BackupError if the backup lacks a tree that was named."""
+        saved = list_saved(backup)
+        if unknown := [root for root in self.selection.znodes if root not in saved]:
+            hint = f"it has {first(saved, 10) or 'no other'}; for those of Marathon, use --only znodes"
+            raise BackupError(f"backup {backup.id} has no tree of znodes at {unknown[0]}", hint)
+        return [name_entry(root) for root in self.selection.znodes] or backup.names(f"{self.name}/")
+
+    def _save_marathon(self, writer: BackupWriter) -> dict[str, Any]:
         """Wait until no deployment runs, add the znodes to `writer`, and return the summary. Retry if they change.
         Raises BackupError if a deployment goes on, or after `ATTEMPTS` tries.
         """
@@ -151,18 +182,31 @@ class MarathonZnodes(RestorablePart):
         """Load the saved znodes into a scratch ZooKeeper on `host`, and check that they read back unchanged."""
         with scratch_zookeeper(self.hosts, host) as zookeeper:
             tree = ZnodeTree(zookeeper, "/proof")
+            others = {f"/proof{number}": name_entry(root) for number, root in enumerate(list_saved(backup))}
             try:
                 tree.write(parsed(backup.chunks(ENTRY)))
+                for root, entry in others.items():
+                    ZnodeTree(zookeeper, root).write(_open_acls(parsed(backup.chunks(entry))))
             except _MALFORMED as error:
                 text = f"a scratch ZooKeeper on {host.name} refuses the znodes: {type(error).__name__}"
                 return CheckOutcome(False, text, hint="make a new backup", final=True)
             loaded = StateSummary.of(tree.read())
-        equal = loaded.sha256 == backup.entry(ENTRY).sha256
+            equal = loaded.sha256 == backup.entry(ENTRY).sha256 and all(
+                StateSummary.of(read_tree(zookeeper, root)) == StateSummary.of(_open_acls(parsed(backup.chunks(entry))))
+                for root, entry in others.items()
+            )
         text = f"{loaded}: loaded into a scratch ZooKeeper on {host.name}, and read back {'un' if equal else ''}changed"
         return CheckOutcome(equal, text, hint="make a new backup", final=True)
 
     def compare(self, backup: Backup) -> Sequence[Difference]:
-        return self._list_differences(backup, self._read_current_state())
+        own = self._list_differences(backup, self._read_current_state()) if self._restores_marathon(backup) else ()
+        return (*own, *self._compare_others(backup)[0])
+
+    def _compare_others(self, backup: Backup) -> tuple[list[Difference], list[str]]:
+        """Return the rows of the other trees to restore, and the paths of those that differ and are left alone."""
+        rows = self._others.compare(backup, self.selection.znodes or list_saved(backup))
+        left = [root for root, row in rows.items() if row.overwrites and not self.selection.znodes]
+        return [row for root, row in rows.items() if root not in left], left
 
     def _read_current_state(self) -> StateSummary | None:
         """Return the state in ZooKeeper; None if ACLs keep this machine from reading all of it."""
@@ -200,6 +244,18 @@ class MarathonZnodes(RestorablePart):
         return () if state_is_whole(self.site).holds else (ITEM,)
 
     def plan(self, backup: Backup) -> RestorePlan:
+        """Plan the restore of Marathon's znodes and of the other trees, as far as they are selected."""
+        own = self._plan_marathon(backup) if self._restores_marathon(backup) else RestorePlan()
+        rows, left = self._compare_others(backup)
+        requests, notes = list(own.requests), list(own.notes)
+        if replaced := [(row.subject, row.summary) for row in rows if row.overwrites and not row.obstacle]:
+            question = "replace these trees of znodes; stop the programs that use them first"
+            requests.append(GateRequest(RESTORE_ZNODES, question, pd.DataFrame(replaced, columns=["tree", "change"])))
+        if left:
+            notes.append(f"these trees differ from the backup, and are replaced only with --znodes: {first(left, 10)}")
+        return RestorePlan((*own.differences, *rows), tuple(requests), tuple(notes))
+
+    def _plan_marathon(self, backup: Backup) -> RestorePlan:
         """Plan to replace the znodes, behind a gate that lists the tasks that Marathon will then kill; if they are as
         saved, only to lift leftover start blocks. Raises BackupError or StepFailed if the backup is unusable here.
         """
@@ -252,9 +308,11 @@ class MarathonZnodes(RestorablePart):
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
         """If the znodes are replaced, return the claims that Marathon is stopped and that ZooKeeper accepts them."""
+        others = [self._others.build_precondition(backup, root) for root in _list_trees(plan.feasible)]
         if not _replaces_state(plan):
-            return ()
+            return others
         return [
+            *others,
             self._build_stopped_precondition(),
             Precondition("ZooKeeper accepts the znodes", partial(self._check_writable, backup)),
         ]
@@ -346,9 +404,14 @@ class MarathonZnodes(RestorablePart):
         ]
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
-        """Block Marathon's start, replace and compare the znodes if planned, and lift the block. Starts nothing. If
-        writing or comparing fails, the block stays.
+        """Write the other trees. Then block Marathon's start, replace and compare its znodes if planned, and lift the
+        block. Starts nothing. If writing or comparing fails, the block stays.
         """
+        for root in _list_trees(plan.feasible):
+            self._others.restore(backup, root)
+        own = [difference for difference in plan.feasible if not difference.subject.startswith(KIND)]
+        if not own:
+            return
         unblockable = self._list_unblockable_hosts()
         hosts = self.hosts.only(*(host.name for host in self.site.having("marathon") if host.name not in unblockable))
         if _replaces_state(plan):
@@ -359,7 +422,7 @@ class MarathonZnodes(RestorablePart):
                 message = "the znodes differ from the backup after they were written; Marathon stays blocked"
                 raise StepFailed(message, "stop any other client that writes below marathon.zk_path, and restore again")
         else:
-            hosts = hosts.only(*(difference.host for difference in plan.feasible))
+            hosts = hosts.only(*(difference.host for difference in own))
         _allow_start(hosts)
 
     def _block_start(self, hosts: Hosts) -> None:
@@ -373,6 +436,21 @@ class MarathonZnodes(RestorablePart):
             if state_is_whole(self.site).holds:
                 _allow_start(hosts)
             raise
+
+
+def _join_summaries(own: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:
+    """Return the summary of the part from that of Marathon's znodes and that of the other trees."""
+    joined = own | {"text": own["text"] + others["text"], "holds": sorted([*own["holds"], *others["holds"]])}
+    return joined | {"lacks": others["lacks"]} if others["lacks"] else joined
+
+
+def _list_trees(differences: Iterable[Difference]) -> list[str]:
+    return [item.subject.removeprefix(KIND) for item in differences if item.subject.startswith(KIND)]
+
+
+def _open_acls(znodes: Iterable[SavedZnode]) -> Iterator[SavedZnode]:
+    """Yield the znodes with open ACLs: those of another program may let this machine only read."""
+    return (replace(znode, acl=((Permissions.ALL, "world", "anyone"),)) for znode in znodes)
 
 
 def _allow_start(hosts: Hosts) -> None:

@@ -63,8 +63,11 @@ class ZnodePipeline:
                 return
         raise ConnectionLoss("; ".join(failures))
 
-    def ask(self, requests: Sequence[Any]) -> Iterator[Any]:
-        """Send requests of `kazoo.protocol.serialization`, and yield their answers. Take all before the next call."""
+    def ask(self, requests: Sequence[Any], *, may_vanish: bool = False) -> Iterator[Any]:
+        """Send requests of `kazoo.protocol.serialization`, and yield their answers. Take all before the next call.
+
+        With `may_vanish`, the answer about a missing znode is None.
+        """
         numbers = range(self._count + 1, self._count + 1 + len(requests))
         self._count += len(requests)
         pending = bytearray()
@@ -74,7 +77,13 @@ class ZnodePipeline:
                 self._send(bytes(pending))
                 pending.clear()
         for number, request in zip(numbers, requests, strict=True):
-            yield request.deserialize(self._receive_answer(number), _ANSWER.size)
+            try:
+                answer = request.deserialize(self._receive_answer(number), _ANSWER.size)
+            except NoNodeError:
+                if not may_vanish:
+                    raise
+                answer = None
+            yield answer
 
     def ask_all(self, *requests: Any) -> list[Any]:
         """Like `ask`, but return all answers."""

@@ -96,7 +96,7 @@ class ZnodeTree:
                 for path, stat, (data, acl) in self._walk(pipeline, _fetch_contents, "read"):
                     first.update(_encode_version(path, stat))
                     if not stat.ephemeralOwner:
-                        _require_visible(self.root + path, acl)
+                        require_visible(self.root + path, acl)
                         yield SavedZnode(path, data, tuple((item.perms, *item.id) for item in acl))
                 for path, stat, _ in self._walk(pipeline, _fetch_stats, "check"):
                     second.update(_encode_version(path, stat))
@@ -246,7 +246,7 @@ def _encode_version(path: str, stat: ZnodeStat) -> bytes:
     return f"{path} {stat.czxid} {stat.mzxid} {stat.pzxid} {stat.aversion}\n".encode()
 
 
-def _require_visible(path: str, acl: Iterable[ACL]) -> None:
+def require_visible(path: str, acl: Iterable[ACL]) -> None:
     """Raise HiddenAcl for an ACL that would lock its owner out after a restore.
 
     To a session without the permission ADMIN, ZooKeeper shows `user:x` in place of a digest (observed with 3.8.0).

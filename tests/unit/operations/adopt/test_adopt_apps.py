@@ -108,12 +108,10 @@ def test_ports_are_kept_unless_marathon_chose_them(answered: App, expected: App)
     assert definition_of({"id": "/cache", **answered}) == expected
 
 
-def test_a_registry_among_the_apps_is_named_with_the_way_to_save_it() -> None:
+def test_a_registry_among_the_apps_is_an_app_like_others() -> None:
     volume = {"containerPath": "/var/lib/registry", "hostPath": "/opt/registry", "mode": "RW"}
     result = adopted([SHOP | {"id": "/hub", "container": {"docker": {"image": "registry"}, "volumes": [volume]}}], {})
-    (finding,) = result.findings
-    assert list(result.apps) == ["hub"]
-    assert "add /hub to backups.data" in finding.hint
+    assert (list(result.apps), result.findings) == (["hub"], [])
 
 
 def test_a_secret_is_recognised_wherever_it_is_repeated(tmp_path: Path) -> None:

@@ -192,9 +192,9 @@ def test_data_that_is_not_saved_is_named_and_starting_elsewhere_needs_a_gate(app
     apps.put("/free", container=DATA)
     apps.put("/tied", container=DATA, constraints=[["hostname", "CLUSTER", "127.0.0.1"]])
     backup = apps.save()
-    assert backup.manifest.uncovered == ("the data of /free in /srv", "the data of /tied in /srv")
     apps.put("/tied", cmd="later", container=DATA, constraints=[["hostname", "CLUSTER", "127.0.0.1"]])
     del apps.fake.apps["/free"]
+    assert "the backup does not have the data of /free in /srv" in apps.part().plan(backup).notes
     rows = [(request.name, row["app"]) for request in apps.part().plan(backup).requests for row in request.rows]
     assert rows == [("move-app-data", "/free"), ("restart-stateful-app", "/tied")]
     del apps.fake.apps["/tied"]

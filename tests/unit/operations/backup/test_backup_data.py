@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import struct
 import subprocess
+import tempfile
+import uuid
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
@@ -14,6 +17,7 @@ from pathlib import Path
 from shlex import quote
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -27,6 +31,7 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
 from runbook.store import Backup, Recipients, Store
+from runbook.store.ledger import LossLedger
 from runbook.store.losses import losses
 from tests.support.hosts.loopback import Fleet
 from tests.support.hosts.ssh_server import SshServer
@@ -54,7 +59,8 @@ def directory(tree: Path) -> Path:
 def apps(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """The apps of Marathon, by id."""
     apps: dict[str, Any] = {}
-    monkeypatch.setattr(Marathon, "of", lambda site: nullcontext(SimpleNamespace(find=apps.get)))
+    marathon = SimpleNamespace(find=apps.get, apps_with_tasks=apps.values, pods=list)
+    monkeypatch.setattr(Marathon, "of", lambda site: nullcontext(marathon))
     return apps
 
 
@@ -74,7 +80,7 @@ def part(fleet: Fleet, server: SshServer, app: dict[str, Any]) -> Iterator[DataP
         server.program(name, text)
         fleet["node2"].program(name, text)
     with fleet.hosts() as hosts:
-        yield DataPart(hosts, BackupSelection(data=("/wiki",)))
+        yield DataPart(hosts, BackupSelection())
 
 
 @pytest.fixture
@@ -133,38 +139,139 @@ def run_container(server: SshServer, app: dict[str, Any], *mounts: dict[str, Any
     ]
     container = {"Id": "1", "Config": {"Env": [f"MARATHON_APP_ID={owner}"]}, "Mounts": [*usual, *mounts]}
     inspected = quote(json.dumps([container]))
-    server.program("docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo {inspected}; fi")
+    fake_docker(server, "1||||||\\n", inspected)
+
+
+def fake_docker(server: SshServer, containers: str = "", inspected: str = "") -> Path:
+    """Give the host a Docker with these rows of `ps`, and return the directory of its volumes."""
+    root = server.home / "docker"
+    server.program(
+        "docker",
+        f"""case $1 in
+        (ps) printf 'CONTAINER ID\\n{containers}';;
+        (info) echo 'Server Version: 1.11.1'; echo 'Docker Root Dir: {root}';;
+        (volume) mkdir -p "{root}/volumes/$4/_data";;
+        (*) echo {inspected};;
+        esac""",
+    )
+    return root / "volumes"
+
+
+def exclude(part: DataPart, *names: str) -> None:
+    backups = part.site.backups.model_copy(update={"exclude": names})
+    part.site = part.hosts.site = part.site.model_copy(update={"backups": backups})
 
 
 def make_volume(source: Path, inside: str, files: int) -> dict[str, Any]:
     """Create an anonymous volume, and return its mount."""
-    source.mkdir()
+    source.mkdir(parents=True)
     for number in range(files):
         (source / str(number)).touch()
     return {"Name": "0f" * 32, "Driver": "local", "Source": str(source), "Destination": inside, "RW": True}
 
 
-def test_files_in_a_volume_below_a_saved_mount_make_the_backup_partial(
-    part: DataPart, app: dict[str, Any], server: SshServer, directory: Path, tmp_path: Path
+@pytest.mark.parametrize("inside", ["/database", "/data/db"])
+def test_the_volume_of_an_image_returns_as_a_named_volume(
+    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path, inside: str
 ) -> None:
-    run_container(server, app, make_volume(tmp_path / "volume", "/data/db", 1))
-    manifest = saved(part, tmp_path / "store").manifest
-    [(item, reason)] = manifest.health("data").lacks.items()
-    assert item == "data node1:/data/db in /wiki"
-    assert "mount that at /data/db" in reason
-    assert (manifest.complete, manifest.parts["data"]["apps"]) == (False, [])
-    assert manifest.parts["data"]["holds"] == [f"data node1:{directory}"]
+    app["container"]["docker"] = {"image": "redis"}
+    run_container(server, app, make_volume(tmp_path / "volume/_data", inside, 2))
+    backup = saved(part, tmp_path / "store")
+    assert backup.manifest.complete
+    assert f"data node1:/@wiki{inside}" in backup.manifest.health("data").holds
+    app["instances"] = 1
+    assert part.compare(backup) == ()
+    volumes, app["instances"], app["tasks"] = fake_docker(server), 0, []
+    with patch.object(data_part, "DeployedApp") as deployed:
+        part.restore(backup, part.plan(backup))
+    (_, definition), name = deployed.call_args.args, f"runbook_wiki__{inside[1:].replace('/', '_')}"
+    assert definition["container"]["docker"]["parameters"] == [{"key": "volume", "value": f"{name}:{inside}"}]
+    assert sorted(path.name for path in (volumes / name / "_data").iterdir()) == ["0", "1"]
+    app.update(definition)
+    assert part.compare(backup) == ()
 
 
-@pytest.mark.parametrize(("inside", "files"), [("/database", 1), ("/data/db", 0)])
-def test_other_volumes_of_the_image_are_named(
-    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path, inside: str, files: int
+def test_an_anonymous_volume_counts_once_it_has_had_files(
+    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path
 ) -> None:
-    run_container(server, app, make_volume(tmp_path / "volume", inside, files))
-    manifest = saved(part, tmp_path / "store").manifest
-    [text] = manifest.uncovered
-    assert text.startswith(f"data of /wiki: node1: the Docker volume at {inside} ")
-    assert manifest.complete
+    run_container(server, app, make_volume(tmp_path / "volume", "/cache", 0))
+    assert len(saved(part, tmp_path / "store").names("data/")) == 1
+    (tmp_path / "volume/dump.rdb").touch()
+    saved(part, tmp_path / "store")
+    run_container(server, app, make_volume(tmp_path / "successor", "/cache", 0))
+    assert saved(part, tmp_path / "store").manifest.health("data").empty == {"data node1:/@wiki/cache"}
+
+
+def test_the_named_volume_of_a_suspended_app_returns(
+    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path
+) -> None:
+    app["container"] = {"docker": {"parameters": [{"key": "volume", "value": "pages:/pages"}]}}
+    volume = fake_docker(server) / "pages"
+    make_volume(volume / "_data", "/pages", 1)
+    backup = saved(part, tmp_path / "store")
+    shutil.rmtree(volume)
+    restored(part, backup)
+    assert (volume / "_data/0").exists()
+
+
+def test_a_single_file_returns(part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path) -> None:
+    file = directory.with_name("wiki.db")
+    file.write_text("saved")
+    app["container"]["volumes"] = [{"hostPath": str(file)}]
+    backup = saved(part, tmp_path / "store")
+    file.write_text("later")
+    restored(beside(part, file.with_name("copy")), backup)
+    restored(part, backup)
+    files = sorted(path for path in file.parent.iterdir() if path != directory)
+    assert [(path.name[:14], path.read_text()) for path in files] == [
+        ("copy", "saved"),
+        ("wiki.db", "saved"),
+        ("wiki.db.before", "later"),
+    ]
+
+
+def test_sockets_devices_and_the_directories_of_the_host_are_no_data(
+    part: DataPart, app: dict[str, Any], tmp_path: Path
+) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    paths = ["/", "/proc", "/var/run/docker.sock", "/dev/fuse", "/etc", "/usr/bin/docker", str(tmp_path / "pipe")]
+    app["container"]["volumes"] = [{"hostPath": path} for path in paths]
+    backup = saved(part, tmp_path / "store")
+    assert (backup.manifest.complete, backup.manifest.uncovered, backup.names("data/")) == (True, (), [])
+
+
+@pytest.mark.parametrize("name", ["/wiki", "/w*", "/wiki:/pages", "/wiki:pages"])
+def test_what_cannot_be_saved_is_lacking_until_it_is_excluded(
+    part: DataPart, app: dict[str, Any], tmp_path: Path, name: str
+) -> None:
+    app["container"]["volumes"].append({"containerPath": "/pages", "external": {"name": "pages"}})
+    (reason,) = saved(part, tmp_path / "store").manifest.health("data").lacks.values()
+    assert reason.endswith("add /wiki:pages to backups.exclude")
+    exclude(part, name)
+    backup = saved(part, tmp_path / "store")
+    assert (backup.manifest.complete, len(backup.names("data/"))) == (True, int(":" in name))
+    assert "excluded: /wiki" in backup.manifest.parts["data"]["text"]
+
+
+def test_a_retired_app_breaks_nothing(part: DataPart, backup: Backup, apps: dict[str, Any], tmp_path: Path) -> None:
+    apps.clear()
+    assert saved(part, tmp_path / "store").manifest.complete
+    store = Store.open(tmp_path / "store")
+    assert LossLedger.read(store, part.site.name, store.backups()[0]).losses == []
+
+
+def test_only_growth_needs_room_in_the_store(
+    part: DataPart, directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = Store.create(tmp_path / "store")
+    assert re.match(r"1\.\d MB in node1:.*; needs about 1\.\d MB in the store", part.preview_for(store))
+    saved(part, store.root)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=100_000))
+    assert saved(part, store.root).manifest.complete
+    (directory / "film").write_bytes(os.urandom(1 << 20))
+    with pytest.raises(BackupError, match=r"has 100\.0 kB free"):
+        part.preview_for(store)
+    assert "has 100.0 kB free" in saved(part, store.root).manifest.shortcomings["data"]
 
 
 def test_usual_mounts_and_those_of_other_apps_are_not_named(
@@ -187,7 +294,7 @@ def test_unknown_mounts_make_the_backup_partial(
 def test_a_task_on_an_unknown_slave_makes_the_backup_partial(
     part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.operations.backup.data.saving.host_names", lambda site: site.names)
+    monkeypatch.setattr("runbook.operations.backup.data.survey.host_names", lambda site: site.names)
     run_container(server, app)
     app["tasks"].append({"id": "wiki.2", "host": "stranger"})
     manifest = saved(part, tmp_path / "store").manifest
@@ -198,7 +305,7 @@ def test_a_task_on_an_unknown_slave_makes_the_backup_partial(
 def test_settings_that_mysql_mounts_are_named(part: DataPart, app: dict[str, Any], server: SshServer) -> None:
     app["container"]["volumes"][0]["hostPath"] = part.site.mysql.volume
     passwords = {"Source": "/etc/runbook/mysql", "Destination": "/run/runbook", "RW": False}
-    run_container(server, app, passwords, {"Source": "/srv/config", "Destination": "/etc/mysql/conf.d", "RW": True})
+    run_container(server, app, passwords, {"Source": "/srv/config", "Destination": "/etc/mysql/conf.d", "RW": False})
     mysql: Any = SimpleNamespace(session=part.hosts.session("node1"), container="1")
     assert DatabasePart(part.hosts, BackupSelection())._name_unsaved_mounts(mysql) == [
         "MySQL's files on node1 in /srv/config, mounted at /etc/mysql/conf.d: keep your own copy"
@@ -247,7 +354,16 @@ class MountPoint:
     changed: dict[str, object]
 
     def list_former(self) -> list[dict[str, object]]:
-        return [describe_tree(path) for path in sorted(self.path.glob(".runbook-restore/*"))]
+        """Unpack and describe the former contents. The work directory must be gone: MariaDB takes it for a database."""
+        assert not (self.path / ".runbook-restore").exists()
+        return [describe_tree(path) for path in self.unpack_former()]
+
+    def unpack_former(self) -> list[Path]:
+        places = []
+        for archive in sorted(self.path.glob(".runbook-restore.*.tar"), key=lambda path: path.stem):
+            places.append(Path(tempfile.mkdtemp(dir=self.backup.blobs.root.parent)))
+            subprocess.run(["tar", "-xpf", archive, "-C", places[-1]], check=True)
+        return places
 
 
 @pytest.fixture
@@ -281,7 +397,7 @@ def interrupt_move(part: DataPart, server: SshServer, backup: Backup, number: in
 def test_the_entries_of_a_mount_point_are_exchanged(part: DataPart, mounted: MountPoint, tmp_path: Path) -> None:
     staying = (mounted.path, mounted.path / "lost+found")
     inodes = [path.stat().st_ino for path in staying]
-    assert ".runbook-restore/before-restore-TIME" in restored(part, mounted.backup).notes[-1]
+    assert ".runbook-restore.before-restore-TIME.tar" in restored(part, mounted.backup).notes[-1]
     assert (describe_tree(mounted.path), mounted.list_former()) == (mounted.saved, [mounted.changed])
     assert [path.stat().st_ino for path in staying] == inodes
     assert list(mounted.path.parent.iterdir()) == [mounted.path]
@@ -319,7 +435,9 @@ def test_what_is_written_to_a_half_restored_mount_point_is_kept(
         assert part.half_restored(mounted.backup)
     restored(part, mounted.backup)
     assert (describe_tree(mounted.path), mounted.list_former()[0]) == (mounted.saved, mounted.changed)
-    assert sorted(path.read_text() for path in mounted.path.rglob(".hidden")) == ["later", "meanwhile", "saved"]
+    assert sorted(
+        path.read_text() for top in (mounted.path, *mounted.unpack_former()) for path in top.glob(".hidden")
+    ) == ["later", "meanwhile", "saved"]
 
 
 @pytest.mark.long(part="variants")
@@ -355,7 +473,7 @@ def test_recovered_files_are_data(part: DataPart, mounted: MountPoint, tmp_path:
     restored(part, backup)
     assert recovered.read_text() == "recovered"
     restored(part, mounted.backup)
-    assert len(list(mounted.path.glob(".runbook-restore/*/lost+found/#12"))) == 1
+    assert sum((path / "lost+found/#12").exists() for path in mounted.unpack_former()) == 1
 
 
 @pytest.mark.long(part="variants")
@@ -384,7 +502,7 @@ def test_directory_is_moved_aside_and_restored(part: DataPart, backup: Backup, d
 
 
 def beside(part: DataPart, path: Path) -> DataBeside:
-    return DataBeside(part.hosts, part.selection, str(path))
+    return DataBeside(part.hosts, BackupSelection(data=("/wiki",)), str(path))
 
 
 @pytest.mark.long(part="variants")
@@ -524,13 +642,12 @@ def test_link_that_a_restored_directory_brings_is_not_followed(
 
 @pytest.fixture
 def second(part: DataPart, apps: dict[str, Any], tree: Path) -> Path:
-    """The directory of another selected app, on the second host."""
+    """The directory of another app, on the second host."""
     path = tree / "shop"
     path.mkdir()
     (path / "orders").write_text("saved")
     place = {"container": {"volumes": [{"hostPath": str(path)}]}, "constraints": [["hostname", "CLUSTER", "127.0.0.2"]]}
     apps["/shop"] = apps["/wiki"] | {"id": "/shop"} | place
-    part.selection = BackupSelection(data=("/wiki", "/shop"))
     return path
 
 
@@ -652,7 +769,7 @@ def test_files_that_tar_padded_or_lost_are_named(
     server.program("rotate", f'[ "$TAR_CHECKPOINT" = 20 ] || exit 0; cd "{directory}" && : > twin && rm twin sub/file*')
     server.program("tar", f'exec {TAR} --checkpoint=20 --checkpoint-action=exec=rotate --sort=name "$@"')
     backup = saved(part, tmp_path / "store")
-    (text,) = backup.manifest.uncovered
+    (text,) = backup.manifest.parts["data"]["warnings"].values()
     assert r"./sub/file\nname: File shrank" in text
     assert "./twin: File removed" in text
     assert "File shrank" in part.plan(backup).notes[0]
@@ -787,15 +904,24 @@ def test_directories_of_one_disk_need_room_together(
 
 
 @pytest.mark.long(part="variants")
-def test_backup_states_its_limits(part: DataPart, app: dict[str, Any], tmp_path: Path) -> None:
+def test_a_persistent_volume_is_found_in_the_work_directory(
+    part: DataPart, app: dict[str, Any], tmp_path: Path
+) -> None:
     app["tasks"] = [{"id": "wiki.1"}]
-    app["container"]["volumes"] += [{"hostPath": "/var/run/docker.sock"}, {"containerPath": "x", "persistent": {}}]
-    manifest = saved(part, tmp_path / "store").manifest
-    assert manifest.parts["data"]["text"].endswith("the copy may be inconsistent, because /wiki runs")
-    assert [text.split(": ")[1] for text in manifest.uncovered] == ["persistent volume x", "/var/run/docker.sock"]
-    del app["container"]["volumes"][0]
-    with pytest.raises(BackupError, match="/wiki has no data directory"):
-        part.preview()
+    app["container"]["volumes"] = [{"containerPath": "x", "persistent": {}}]
+    mesos = part.site.mesos
+    mesos = mesos.model_copy(update={"slave": mesos.slave.model_copy(update={"work_dir": str(tmp_path)})})
+    part.site = part.hosts.site = part.site.model_copy(update={"mesos": mesos})
+    assert "in no slave's work directory" in saved(part, tmp_path / "store").manifest.shortcomings["data"]
+    volume = tmp_path / f"volumes/roles/web/wiki#x#{uuid.UUID(int=1)}"
+    make_volume(volume, "x", 1)
+    backup = saved(part, tmp_path / "store")
+    assert backup.manifest.parts["data"]["text"].endswith("copied while in use by /wiki")
+    app["tasks"] = []
+    (volume / "0").unlink()
+    restored(part, backup)
+    shutil.rmtree(volume)
+    assert "a new one has another path" in part.plan(backup).differences[0].obstacle
 
 
 @pytest.mark.long(part="variants")
@@ -835,7 +961,7 @@ def test_an_ended_task_that_is_still_listed_does_not_write(
 ) -> None:
     app["tasks"] = [{"id": "wiki.1", "state": "TASK_KILLED"}]
     made = saved(part, tmp_path / "store")
-    assert "inconsistent" not in made.manifest.parts["data"]["text"]
+    assert "in use" not in made.manifest.parts["data"]["text"]
     (directory / "later").write_text("later")
     restored(part, made)
     assert not (directory / "later").exists()

@@ -25,6 +25,7 @@ from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.znodes import part as znodes
 from runbook.operations.backup.znodes import pipeline as znode_pipeline
+from runbook.operations.backup.znodes.others import read_tree
 from runbook.operations.backup.znodes.part import MarathonZnodes
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.backup.znodes.tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
@@ -46,6 +47,7 @@ from tests.support.hosts.loopback import Fleet
 from tests.support.models.host import ModelHost, on_models
 from tests.support.needs import Need, needs_program
 from tests.support.programs import zookeeper as zookeeper_daemon
+from tests.support.running.backup_parts import restored
 from tests.unit.operations.backup.test_backup import FORMAT_1
 from tests.unit.operations.backup.test_backup_apps import saved
 
@@ -111,6 +113,56 @@ def mesos(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 def framework(identifier: str, *tasks: str) -> dict[str, Any]:
     listed = [{"id": task, "framework_id": identifier, "slave_id": "S1", "state": "TASK_RUNNING"} for task in tasks]
     return {"id": identifier, "name": "marathon", "tasks": listed}
+
+
+@pytest.fixture
+def chronos(zookeeper: KazooClient) -> Iterator[KazooClient]:
+    """The session, with the tree of another framework."""
+    zookeeper.create("/chronos/state/jobs/billing", b"nightly", makepath=True)
+    zookeeper.create("/chronos/offsets/1", b"1", makepath=True)
+    yield zookeeper
+    zookeeper.delete("/chronos", recursive=True)
+
+
+def test_the_tree_of_another_framework_is_replaced_only_by_name(
+    chronos: KazooClient, part: MarathonZnodes, tmp_path: Path
+) -> None:
+    chronos.create("/chronos/leader", ephemeral=True)
+    backup = saved(part, tmp_path)
+    assert backup.manifest.health("znodes").holds == {"znodes", "znode /chronos"}
+    chronos.set("/chronos/state/jobs/billing", b"broken")
+    assert part.plan(backup).differences == ()
+    assert "only with --znodes: /chronos" in part.plan(backup).notes[0]
+    named = MarathonZnodes(part.hosts, BackupSelection(znodes=("/chronos",)))
+    (condition,) = named.preconditions(backup, named.plan(backup))
+    assert condition.probe().text == "a client holds /chronos/leader"
+    chronos.delete("/chronos/leader")
+    assert restored(named, backup).requests
+    assert chronos.get("/chronos/state/jobs/billing")[0] == b"nightly"
+    chronos.delete("/chronos", recursive=True)
+    assert not restored(part, backup).requests
+    assert chronos.exists("/chronos/offsets/1")
+
+
+def test_a_znode_of_another_framework_may_vanish_while_it_is_read(chronos: KazooClient) -> None:
+    reader = read_tree(chronos, "/chronos")
+    assert next(reader).path == ""
+    chronos.delete("/chronos/offsets", recursive=True)
+    assert [znode.path for znode in reader] == ["/state", "/state/jobs", "/state/jobs/billing"]
+
+
+def test_an_unreadable_tree_is_lacking_until_it_is_excluded(
+    chronos: KazooClient, part: MarathonZnodes, tmp_path: Path
+) -> None:
+    chronos.create("/chronos/secret", acl=[make_digest_acl("other", "password", all=True)])
+    try:
+        assert list(saved(part, tmp_path).manifest.health("znodes").lacks) == ["znode /chronos"]
+        backups = part.site.backups.model_copy(update={"exclude": ("znodes:/chronos/secret",)})
+        part.site = part.site.model_copy(update={"backups": backups})
+        health = saved(part, tmp_path).manifest.health("znodes")
+    finally:
+        chronos.delete("/chronos/secret")
+    assert (health.lacks, health.holds) == ({}, {"znodes", "znode /chronos/state", "znode /chronos/offsets"})
 
 
 def test_data_and_acls_return_and_the_tasks_that_die_are_named(

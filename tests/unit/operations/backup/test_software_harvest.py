@@ -17,15 +17,16 @@ import pytest
 from click.testing import CliRunner, Result
 
 from runbook.cli import main
-from runbook.errors import BackupError, HostUnreachable
+from runbook.errors import BackupError, HostUnreachable, RunbookError
 from runbook.facts import Unknown
 from runbook.facts.packages import PackageBuild, Providers
 from runbook.facts.system import ProgramPath
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software import inventory
-from runbook.operations.backup.software.archives import save_zookeeper, zookeeper_file
+from runbook.operations.backup.software.archives import save_installed, save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.harvest import COUNT, Harvest, entry_name
+from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.software.inventory import HostSoftware, UsedImage
 from runbook.operations.backup.software.part import ClusterSoftware, SoftwarePart
 from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
@@ -372,6 +373,37 @@ def test_a_java_without_a_package_is_not_lost(hosts: Hosts, path: str, absent: s
     model = ModelHost(given={ProgramPath: path or None, Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
     software = HostSoftware.read(hosts.site, with_roles(hosts, "marathon"), model.facts())
     assert ClusterSoftware({"node1": software}).absent({"Java"}) == absent
+
+
+def test_the_installed_files_of_a_debian_package_and_of_java_are_saved(fleet: Fleet, tmp_path: Path) -> None:
+    home = tmp_path / "it's jdk"
+    (home / "bin").mkdir(parents=True)
+    (home / "bin/java").write_text("program")
+    (home / "settings").symlink_to(home / "bin/java")
+    (home / "src.zip").symlink_to("gone")
+    fleet["node1"].program("dpkg-query", f'printf "%s\\n" /. "{home}" "{home}/bin/java" /gone "diverted by x to: /y"')
+    expected = {
+        InstalledFiles.of_package("mesos", "1:0.28"): ["java"],
+        InstalledFiles.of_java(str(home)): ["java", "settings"],
+    }
+    with fleet.hosts() as hosts, Store.create(tmp_path / "backups").writer("site", Recipients()) as writer:
+        for files in expected:
+            save_installed(Harvest(writer), hosts, "node1", files)
+        with pytest.raises(RunbookError, match="none of its files"):
+            save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_java(f"{home}/gone"))
+        backup = writer.finish()
+    for files, names in expected.items():
+        with tarfile.open(fileobj=io.BytesIO(backup.read(entry_name(files.file)))) as tar:
+            assert [(Path(member.name).name, member.size) for member in tar] == [(name, 7) for name in names]
+
+
+def test_software_whose_files_are_unknown_is_lacking_until_it_is_excluded(hosts: Hosts) -> None:
+    model = ModelHost(given={ProgramPath: "/usr/bin/java", Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
+    software = HostSoftware.read(hosts.site, with_roles(hosts, "marathon"), model.facts())
+    assert ClusterSoftware({"node1": software}).unsavable["Java"].endswith("add software:Java to backups.exclude")
+    backups = hosts.site.backups.model_copy(update={"exclude": ("software:Java",)})
+    site = hosts.site.model_copy(update={"backups": backups})
+    assert HostSoftware.read(site, with_roles(hosts, "marathon"), model.facts()).unsavable == {}
 
 
 def test_zookeepers_directory_is_saved_as_a_release_without_data_and_settings(fleet: Fleet, tmp_path: Path) -> None:

@@ -393,7 +393,11 @@ def test_a_backup_without_the_settings_of_a_container_is_not_whole(
     assert summary["hosts"] == ["node1"]
 
 
-def test_a_backup_on_ubuntu_names_the_container_and_not_a_package_of_dpkg() -> None:
+def test_a_backup_on_ubuntu_saves_the_image_and_not_a_package_of_dpkg() -> None:
     host = replace(running("marathon"), platform=HostPlatform("Ubuntu 16.04", "dpkg"))
+    fact = InspectedContainer("id-box")
+    host.given[fact] = replace(host.given[fact], inspected={**host.given[fact].inspected, "Image": "sha256:1"})
+    host.given[InspectedImage] = None
     software = HostSoftware.read(SITE, NODE1.model_copy(update={"roles": ("marathon",)}), host.facts())
-    assert software.unsavable == {"package marathon": "package marathon: it runs in the container box"}
+    assert (software.unsavable, software.installed, software.lacks) == ({}, frozenset(), ())
+    assert [image.id for image in software.images] == ["sha256:1"]

@@ -1,0 +1,52 @@
+"""Software without an RPM package: its installed files are saved, to be unpacked by hand at `/`.
+
+Sources: dpkg-query(1); Debian's package `libzookeeper-java`, which has its jars in /usr/share/java.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from runbook.remote.ssh.shell import quote
+
+# A JVM keeps the jars of its class path open.
+_JARS = r"""
+for command in $(grep -ls 'org[.]apache[.]zookeeper[.]server[.]' /proc/[0-9]*/cmdline); do
+  find "${command%/*}/fd" -lname '*.jar' -printf '%l\n' 2>/dev/null || true
+done
+printf '%s\n' /usr/share/java/zookeeper*.jar
+"""
+
+
+@dataclass(frozen=True, order=True)
+class InstalledFiles:
+    """The files of a program. `listing`: sh text that prints their absolute paths, and may print others."""
+
+    item: str
+    version: str
+    listing: str
+
+    @classmethod
+    def of_package(cls, name: str, version: str) -> InstalledFiles:
+        """Return the files of a package of dpkg."""
+        return cls(f"package {name}", version, f"dpkg-query -L {quote(name)}")
+
+    @classmethod
+    def of_java(cls, home: str) -> InstalledFiles:
+        """Return the files of the Java in a directory. Its links lead to settings, and some may dangle or loop."""
+        return cls("Java", home.strip("/"), f"find -L {quote(home)} -type f 2>/dev/null || true")
+
+    @classmethod
+    def of_zookeeper(cls) -> InstalledFiles:
+        """Return the jars of a ZooKeeper that has them outside of its directory."""
+        return cls("ZooKeeper", "jars", _JARS)
+
+    def __str__(self) -> str:
+        return f"{self.item} ({self.version})"
+
+    @property
+    def file(self) -> str:
+        """Its path in the part."""
+        name = re.sub(r"[^\w.-]", "_", f"{self.item.removeprefix('package ').lower()}-{self.version}")
+        return f"installed/{name}.tar.gz"
