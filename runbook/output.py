@@ -23,7 +23,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.errors import RunbookError
-from runbook.secrets.redaction import redact, redact_data, split_unfinished
 
 PATIENCE = 20.0
 """Seconds to wait for a reader; less than the 30 s after which ipykernel gives up ending its output thread."""
@@ -130,6 +129,9 @@ class Publisher:
     """Sends a kernel's messages. All methods except `report` and `await_thread` run in ipykernel's output thread."""
 
     def __init__(self, thread: Any, session: Any) -> None:
+        from runbook.secrets import redaction  # imports pydantic, which a command without a kernel may not need
+
+        self._secrets = redaction
         self.listener: Callable[[str, str, dict[str, Any]], None] | None = None
         self._thread = thread
         self._session = session
@@ -164,8 +166,8 @@ class Publisher:
             self._forward_text(printed, text, {})
         if message is not None and message.kind in _OF_CELLS:
             raw = message.content.decode(errors="replace")
-            if redact(raw) != raw:  # it knows the secrets in JSON too, so most messages need no parsing
-                message.content = self._session.pack(redact_data(self._session.unpack(message.content)))
+            if self._secrets.redact(raw) != raw:  # it knows their forms in JSON, so most messages need no parsing
+                message.content = self._session.pack(self._secrets.redact_data(self._session.unpack(message.content)))
                 frames = self._build_signed_frames(message)
         self._forward(frames, options, message)
 
@@ -173,7 +175,7 @@ class Publisher:
         """Send printed text without secrets, also those that a flush has split. Update `_unfinished`."""
         content = self._session.unpack(message.content)
         _, before = self._unfinished.pop(content["name"], (None, ""))
-        text, rest = split_unfinished(before + content["text"])
+        text, rest = self._secrets.split_unfinished(before + content["text"])
         if rest:
             self._unfinished[content["name"]] = self._renew_header(message), rest
         if text:
