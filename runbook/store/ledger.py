@@ -335,7 +335,7 @@ class LossLedger(msgspec.Struct):
         """Return the sizes of a part's items, and under the part's own name the number of those with content."""
         health = manifest.health(part)
         sizes = {item: size for item, size in read_sizes(manifest, part).items() if item not in health.lacks}
-        if part == "data":  # it is saved on request, so a directory that is missing was not asked for
+        if part == "data":  # a directory that is not listed was excluded, or its app was retired
             for item in health.holds:
                 sizes.setdefault(item, {})[ITEMS] = int(item not in health.empty)
             return sizes

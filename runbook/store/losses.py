@@ -65,7 +65,7 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
         before = earlier.health(part)
         if not before.is_usable:
             continue
-        # Data directories are saved on request, so one that is missing was not asked for.
+        # A data directory that is not listed was excluded, or its app was retired.
         expected = before.content & after.holds if part == "data" else before.content.difference(after.lacks)
         if (expected or before.unlisted) and 2 * len(after.content) <= len(expected):
             yield ContentLoss(part, earlier, later, expected - after.content, is_major=True)

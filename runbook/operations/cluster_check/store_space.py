@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from datetime import timedelta
 
 from runbook._util.wording import plural, size
+from runbook.errors import BackupError
 from runbook.findings import Finding, Severity
 from runbook.store import Backup, Store
 
@@ -38,14 +40,16 @@ def report_space(store: Store, backups: Sequence[Backup]) -> Iterator[Finding]:
 
 def _measure_last_week(store: Store, backups: Sequence[Backup]) -> int:
     """Return the bytes on disk of the files that the last week has added. A site's first backup is no growth."""
-    manifests = [backup.manifest for backup in backups if not backup.manifest.is_future]
+    dated = [backup for backup in backups if not backup.manifest.is_future]
     sites: set[str] = set()
     earlier: set[str] = set()
     added: set[str] = set()
-    for manifest in manifests:
-        is_recent = manifest.site in sites and manifest.started > manifests[-1].started - _WEEK
+    for backup in dated:
+        manifest = backup.manifest
+        is_recent = manifest.site in sites and manifest.started > dated[-1].manifest.started - _WEEK
         files = added if is_recent else earlier
-        files.update(entry.stored for entry in manifest.entries.values())
+        with suppress(BackupError):  # a damaged list only lowers the estimate; `verify` and `prune` report it
+            files.update(backup.stored_files())
         sites.add(manifest.site)
     paths = map(store.blobs.path, added - earlier)
     return sum(path.stat().st_size for path in paths if path.exists())

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from runbook._util.decoding import from_builtins
 from runbook._util.wording import first, size
 from runbook.errors import BackupError, StoreFull
 from runbook.facts import Found
@@ -19,9 +20,10 @@ from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, counted,
 from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, AppDirectory
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.survey import DataSurvey
+from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded
 from runbook.remote.hosts import Hosts
-from runbook.store import BackupWriter, Entry
+from runbook.store import BackupWriter, Entry, PartHealth
 from runbook.store.directory import StoreDirectory
 
 _NAMED = 20
@@ -69,22 +71,35 @@ class DataSaver:
                 continue
             if messages:
                 warnings[name.item] = first(messages, _NAMED)
+        vanished = self._list_vanished(writer)
         failed = {name for name in survey.owners if name.item in self._lacks} | survey.marked
         damaged = survey.incomplete.union(*(survey.owners[name] for name in failed))
         summary = {
             "text": self._describe(),
-            "holds": sorted(sizes),
+            "holds": sorted([*sizes, *vanished]),
             "apps": sorted({app for name in self._usage for app in survey.owners[name]} - damaged),
         }
+        empty = [item for item, amounts in sizes.items() if not amounts["files"] + amounts["logs"]]
         optional = {
             "sizes": sizes,
-            "empty": sorted(item for item, amounts in sizes.items() if not amounts["files"] + amounts["logs"]),
+            "empty": sorted([*empty, *vanished]),
             "lacks": self._lacks,
             "unfinished": bool(survey.marked),
             "warnings": warnings,
             "excluded": sorted(survey.excluded),
         }
         return summary | {key: value for key, value in optional.items() if value}
+
+    def _list_vanished(self, writer: BackupWriter) -> list[str]:
+        """Return the items that had files last time and are gone. Listed as empty, they count as a loss."""
+        previous = writer.previous("data") or PartHealth()
+        expected = previous.filled.union(previous.lacks)
+        origins = ((from_builtins(entry.facts, DataOrigin), entry.facts["apps"]) for entry in self._earlier.values())
+        return [
+            origin.name.item
+            for origin, apps in origins
+            if origin.name.item in expected and self._survey.has_vanished(origin, apps)
+        ]
 
     def _describe(self) -> str:
         survey = self._survey

@@ -50,6 +50,8 @@ class DataSurvey:
         self.origins: dict[AppDirectory, DataOrigin] = {}
         self.owners: dict[AppDirectory, set[str]] = defaultdict(set)
         self.blank: set[AppDirectory] = set()
+        self._absent: set[AppDirectory] = set()
+        self._mounted: dict[str, set[str]] = {}  # by surveyed app, the paths in it that have more than a blank volume
         self.marked: set[AppDirectory] = set()
         self.inner_mounts: set[str] = set()
         self.lacks: dict[str, str] = {}
@@ -66,6 +68,15 @@ class DataSurvey:
                 self._lack(name, f"app {name}", "Marathon has no such app")
             elif name not in self.incomplete.union(*self.owners.values()):
                 self._lack(name, f"app {name}", f"{name} has no data directory that can be saved")
+
+    def has_vanished(self, origin: DataOrigin, apps: Sequence[str]) -> bool:
+        """Return whether a place of an earlier backup is gone although its app still needs it."""
+        if not origin.inside:
+            return origin.name in self._absent
+        app = apps[0]
+        if app not in self._mounted or app in self.incomplete or origin.name in self.origins:
+            return False
+        return origin.inside not in self._mounted[app] and not self._excludes(app, origin.inside)
 
     def _excludes(self, app: str, *places: str) -> bool:
         """Return whether an app, or the mount with these names, is excluded. If so, add it to `excluded`."""
@@ -94,6 +105,7 @@ class DataSurvey:
     def _record_app(self, name: str, app: App) -> None:
         """Record the data of an app on the hosts of its tasks, and on all slaves that may have run it."""
         is_pod = "containers" in app
+        self._mounted[name] = {item.mounted_at for item in data_volumes(app) if item.storage is not Storage.ANONYMOUS}
         mounted = set() if is_pod else self._record_containers(name, app)
         tied = None if is_pod else self._names.get(tied_to(app))
         hosts = [tied] if tied else [host.name for host in self._site.having("mesos_slave")]
@@ -152,6 +164,8 @@ class DataSurvey:
             origin = DataOrigin(host, path, mount.source, mount.volume, mount.driver, mount.inside)
             if not self._read_host(host).value(DirectoryEntries(mount.source)):
                 self.blank.add(origin.name)
+            else:
+                self._mounted[app].add(mount.inside)
             self._record(app, origin)
 
     def _record_path(self, app: str, host: str, path: str) -> None:
@@ -209,3 +223,5 @@ class DataSurvey:
                 self.owners[name].add(app)
             elif state.marked:
                 self._lack(app, name.item, "an interrupted restore has not put it in place")
+            else:
+                self._absent.add(name)

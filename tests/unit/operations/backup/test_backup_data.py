@@ -260,6 +260,19 @@ def test_a_retired_app_breaks_nothing(part: DataPart, backup: Backup, apps: dict
     assert LossLedger.read(store, part.site.name, store.backups()[0]).losses == []
 
 
+def test_data_that_vanishes_under_its_app_is_a_loss(
+    part: DataPart, app: dict[str, Any], server: SshServer, directory: Path, tmp_path: Path
+) -> None:
+    run_container(server, app, make_volume(tmp_path / "volume", "/db", 1))
+    saved(part, tmp_path / "store")
+    shutil.rmtree(directory)
+    app["tasks"] = []
+    saved(part, tmp_path / "store")
+    store = Store.open(tmp_path / "store")
+    lost = {loss.item for loss in LossLedger.read(store, part.site.name, store.backups()[0]).losses}
+    assert lost == {f"data node1:{directory}", "data node1:/@wiki/db"}
+
+
 def test_only_growth_needs_room_in_the_store(
     part: DataPart, directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
