@@ -45,6 +45,8 @@ class LaterItems:
         if self._part == "database":
             series = name_series(item)
             return series is not None and rank_in_series(item) < self._newest.get(series, [])
+        if self._part == "software":  # it has the images of the running containers, which each deployment changes
+            return item.startswith("image ")
         return self._part in ("apps", "mesos")
 
 

@@ -107,6 +107,16 @@ def test_only_an_old_tag_expires(store: Store, image: str, later: dict[str, Any]
     assert (old.id in store.ids()) == stays
 
 
+@pytest.mark.parametrize(("part", "item"), [("software", "image web:1"), ("apps", "app /review")])
+@pytest.mark.parametrize(("days", "left"), [(30, 2), (40, 1)])
+def test_what_a_deployment_replaces_expires(store: Store, part: str, item: str, days: int, left: int) -> None:
+    others = ["app /a", "app /b"]
+    made(store, days, **{part: {"holds": [item, *others]}})
+    made(store, 1, **{part: {"holds": others}})
+    assert command("prune", store, "--keep-last", 1, "--yes").exit_code == 0
+    assert len(store.ids()) == left
+
+
 @pytest.fixture
 def full_disk(store: Store, monkeypatch: pytest.MonkeyPatch) -> list[Path]:
     """Fail each write of a small file while the store has all files of the returned list, if there are any."""
@@ -180,6 +190,15 @@ def test_a_disk_that_fills_up_is_reported(
     usage = shutil.disk_usage(store.root)._replace(total=total * added / 4, free=free * added / 4)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
     assert [finding.id for finding in report_space(store, backups)] == ["backup.store-filling"] * warns
+
+
+def test_the_growth_of_a_store_includes_the_pieces_of_archives(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    backups = [back_up(store, days) for days in (2, 1)]
+    piece = leave_file(store)
+    monkeypatch.setattr(Backup, "stored_files", lambda backup: {piece.name} if backup is backups[1] else set())
+    usage = shutil.disk_usage(store.root)._replace(total=20, free=piece.stat().st_size - 1)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
+    assert [finding.id for finding in report_space(store, backups)] == ["backup.store-filling"]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root writes into another user's store")

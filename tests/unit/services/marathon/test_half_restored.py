@@ -76,7 +76,7 @@ def test_apps_only_stop_while_mysql_is_half_restored(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("error", [EndpointTimeout("no answer"), LoginRefused("denied")], ids=str)
 def test_the_store_decides_if_mysql_cannot_be_asked(cluster: Cluster, error: Exception) -> None:
-    cluster.session.side_effect = error
+    cluster.session.configure_mock(side_effect=error)
     cluster.run(DeployedApp(cluster.site, WEB))
     cluster.interrupt("database")
     with pytest.raises(CheckFailed, match="the restore of database from a-backup has not finished"):
