@@ -38,6 +38,7 @@ from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.data.mount_point import MountedDirectory
 from runbook.operations.backup.data.single_file import AppFile
+from runbook.operations.backup.data.volumes import create_volume_script
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
@@ -551,6 +552,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "archive of the configuration": backup_configuration.archive_script(site, listed=True),
         "restore of a configuration file": RESTORED_FILE.script(WRITES[0]),
         "archive of a data directory": BEATING + directory.archive_script(listed=True),
+        "creation of a volume": with_input(create_volume_script("pages")),
         "archive of a data file": BEATING + AppFile("node1", "/opt/a b").archive_script(),
         "end of a restore in a mount point": with_input(mounted.unmark_script()),
         "unpacking of a data directory": with_input(directory.unpack_script()),

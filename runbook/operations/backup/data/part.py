@@ -29,6 +29,7 @@ from runbook.operations.backup.data.survey import DataSurvey
 from runbook.operations.backup.data.volumes import (
     DataOrigin,
     StandIn,
+    create_volume_script,
     is_persistent_volume,
     list_stand_ins,
     locate_volume,
@@ -41,7 +42,6 @@ from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import write_stream
 from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.apps.deployments import DeployedApp
@@ -221,9 +221,7 @@ class DataPart(RestorablePart):
             if target.is_continued:
                 continue
             if target.volume:
-                self._run_script(
-                    target, f"cat >/dev/null\ndocker volume create --name {quote(target.volume)}", "create"
-                )
+                self._run_script(target, create_volume_script(target.volume), "create")
             if not self._has_attributes(backup, target, self._unpack_archive(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
         require(self._build_unused_precondition(target) for target in plan.replaced)  # unpacking may have taken hours

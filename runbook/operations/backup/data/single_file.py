@@ -25,9 +25,7 @@ class AppFile(AppDirectory):
 
     def archive_script(self, *, listed: bool = False) -> str:
         directory, name = posixpath.split(self.path)
-        return build_archive_script(
-            f"--dereference --transform='s,.*,file,' -C {quote(directory)} {quote(f'./{name}')}"
-        )
+        return build_archive_script(f"-h --transform='s,.*,file,' -C {quote(directory)} {quote(f'./{name}')}")
 
     def unpack_script(self) -> str:
         return self._as_directory.unpack_script()

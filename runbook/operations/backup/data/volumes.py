@@ -20,6 +20,7 @@ from runbook.facts.docker import DockerInfo
 from runbook.facts.files import matching_files
 from runbook.facts.host import HostFacts
 from runbook.operations.backup.data.directory import AppDirectory
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.definitions import App, docker_of
 from runbook.services.mesos.host_names import host_names
@@ -68,6 +69,11 @@ def locate_volume(host: HostFacts, name: str) -> str:
     """Return the directory that a local volume of Docker has, or would get. Raises FactUnknown."""
     root = host.need(DockerInfo()).values.get("Docker Root Dir", "/var/lib/docker")
     return f"{root}/volumes/{name}/_data"
+
+
+def create_volume_script(name: str) -> str:
+    """Return the sh text that creates a local volume of Docker, unless it exists."""
+    return f"cat >/dev/null\ndocker volume create --name {quote(name)}\n"
 
 
 def find_persistent_volumes(host: HostFacts, work_dir: str, app: str) -> list[str]:

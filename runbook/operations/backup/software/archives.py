@@ -44,7 +44,7 @@ files=$(printf '%s\n' "$paths" | while IFS= read -r path; do [ ! -f ".$path" ] |
 listed() {{ printf '%s\n' "$files" | LC_ALL=C sort -u; }}
 """
 _INSTALLED_DIGEST = pipeline("listed", r"xargs -d '\n' sha256sum", "sha256sum") + "\n"
-_INSTALLED_ARCHIVE = pipeline("listed", "tar -chf - --hard-dereference --no-unquote -T -", "gzip -1") + "\n"
+_INSTALLED_ARCHIVE = pipeline("listed", "tar -chf - --hard-dereference -T -", "gzip -1") + "\n"
 
 _IMAGE = """\
 docker save {name} || exit

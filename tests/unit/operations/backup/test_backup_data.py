@@ -12,7 +12,7 @@ import tempfile
 import uuid
 from collections.abc import Iterator
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from shlex import quote
 from types import SimpleNamespace
@@ -157,9 +157,9 @@ def fake_docker(server: SshServer, containers: str = "", inspected: str = "") ->
     return root / "volumes"
 
 
-def exclude(part: DataPart, *names: str) -> None:
-    backups = part.site.backups.model_copy(update={"exclude": names})
-    part.site = part.hosts.site = part.site.model_copy(update={"backups": backups})
+def with_parameters(part: DataPart, **sections: object) -> DataPart:
+    site = part.site.model_copy(update=sections)
+    return DataPart(replace(part.hosts, site=site), part.selection)
 
 
 def make_volume(source: Path, inside: str, files: int) -> dict[str, Any]:
@@ -247,7 +247,7 @@ def test_what_cannot_be_saved_is_lacking_until_it_is_excluded(
     app["container"]["volumes"].append({"containerPath": "/pages", "external": {"name": "pages"}})
     (reason,) = saved(part, tmp_path / "store").manifest.health("data").lacks.values()
     assert reason.endswith("add /wiki:pages to backups.exclude")
-    exclude(part, name)
+    part = with_parameters(part, backups=part.site.backups.model_copy(update={"exclude": (name,)}))
     backup = saved(part, tmp_path / "store")
     assert (backup.manifest.complete, len(backup.names("data/"))) == (True, int(":" in name))
     assert "excluded: /wiki" in backup.manifest.parts["data"]["text"]
@@ -924,7 +924,7 @@ def test_a_persistent_volume_is_found_in_the_work_directory(
     app["container"]["volumes"] = [{"containerPath": "x", "persistent": {}}]
     mesos = part.site.mesos
     mesos = mesos.model_copy(update={"slave": mesos.slave.model_copy(update={"work_dir": str(tmp_path)})})
-    part.site = part.hosts.site = part.site.model_copy(update={"mesos": mesos})
+    part = with_parameters(part, mesos=mesos)
     assert "in no slave's work directory" in saved(part, tmp_path / "store").manifest.shortcomings["data"]
     volume = tmp_path / f"volumes/roles/web/wiki#x#{uuid.UUID(int=1)}"
     make_volume(volume, "x", 1)
