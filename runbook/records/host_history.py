@@ -10,7 +10,7 @@ from typing import Any
 from runbook.records.briefing.approvals import approval_of
 from runbook.records.history import UNKNOWN, Attempt, ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.remote.executions.execution import MAIN, OWN_COMMAND, Execution, ExecutionStage
+from runbook.remote.executions.execution import MAIN, OWN_COMMAND, OWN_READING, Execution, ExecutionStage
 from runbook.remote.modes import Status
 from runbook.views.lines import Line
 
@@ -145,7 +145,7 @@ def _list_section_changes(history: History, section: SectionHistory) -> Iterator
         yield HostChange(section.begun_at[host, label], section.number, hosts, label, UNKNOWN, "")
     for execution in section.executions.unclaimed:
         is_on_host = execution.host in history.hosts and execution.stage in (ExecutionStage.SENT, ExecutionStage.ENDED)
-        if is_on_host and (execution.host, execution.step) not in unfinished:
+        if is_on_host and execution.step != OWN_READING and (execution.host, execution.step) not in unfinished:
             summary = _format_command_line(execution)
             yield HostChange(
                 execution.time, section.number, (execution.host,), execution.step, execution.verdict, summary

@@ -13,6 +13,8 @@ MAIN = "# the change:\n"
 """A comment that a script puts before each line that makes its change, apart from preparations and checks."""
 OWN_COMMAND = "own command"
 """What a command of the operator has in the place of a step's label."""
+OWN_READING = "own reading"
+"""The same for a command that the operator has marked as only reading. It is no change."""
 PLANNED, SENT, RETURNED = "would_send", "sent", "returned"
 """The events of an execution."""
 

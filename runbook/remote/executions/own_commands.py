@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 NAMED = 100
 """Maximum number of characters of a command in a note or a caption."""
+NOT_RUN = "a command runs only in mode apply, on hosts that the run may change; if it only reads, pass read_only=True"
 
 
 def is_called_by_operator(through: Collection[CodeType]) -> bool:
@@ -67,8 +68,15 @@ def announce(script: str, hosts: list[str]) -> None:
     emit(**Note.warning(text).event(), own_command=True)
 
 
-def answers(script: str, outputs: Mapping[str, tuple[int | None, str]]) -> Table:
-    """Return a table with a row for each distinct exit status and output in `outputs`, with its hosts, masked."""
+def foresee(script: str, hosts: list[str]) -> None:
+    """Record in a plan that the apply runs an operator's script on `hosts`. Raises RecordError."""
+    if hosts:
+        text = f"the apply runs a command of the operator on {first(hosts, 20)}: {_abridge_script(script)}"
+        emit(**Note.warning(text).event(), own_command=True)
+
+
+def tabulate(script: str, outputs: Mapping[str, tuple[int | None, str]], left_out: Collection[str]) -> Table:
+    """Return a table with a row for each distinct exit status and output, masked, and one for the hosts `left_out`."""
     import pandas as pd
 
     from runbook.views.tables import Table
@@ -80,8 +88,12 @@ def answers(script: str, outputs: Mapping[str, tuple[int | None, str]]) -> Table
         (", ".join(names), "no answer" if status is None else str(status), script_text.shorten_output(mask(printed)))
         for (status, printed), names in hosts.items()
     ]
+    codes = [status for status, _ in hosts]
+    if left_out:
+        rows.append((", ".join(left_out), "not run", NOT_RUN))
+        codes.append(None)
     frame = pd.DataFrame(rows, columns=["hosts", "status", "output"])
-    frame["exit code"] = pd.array([status for status, _ in hosts], dtype="Int64")  # programs compare `status` with "0"
+    frame["exit code"] = pd.array(codes, dtype="Int64")  # programs compare `status` with "0"
     return Table(frame, _abridge_script(script), literal=("output",), hidden=("exit code",))
 
 

@@ -19,11 +19,13 @@ from click.testing import CliRunner
 from runbook import Chapter, cli, section
 from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, ParameterError, RecordError
-from runbook.records import journal, record
+from runbook.records import host_history, journal, record
+from runbook.records.record import history_of
 from runbook.records.verification import verify
 from runbook.remote.engine.change import Change
 from runbook.remote.executions.execution import ExecutionStage
 from runbook.remote.ssh.streams import write_stream
+from runbook.rollout.resuming.scope import Scope
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command, File, Lines
 from runbook.steps.api import ApiStep
@@ -243,7 +245,7 @@ def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
 
 
 def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened) -> None:
-    chapter = opened("plan")
+    chapter = opened()
     assert chapter.run_command("echo same").frame.values.tolist() == [["node1, node2", "0", "same", 0]]
     table = chapter.run_command('echo "${HOME##*/}"; exit 3', ["node2", "docker"])
     assert table.frame.values.tolist() == [["node1", "3", "node1", 3], ["node2", "3", "node2", 3]]
@@ -260,8 +262,33 @@ def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened)
     assert verify(chapter.directory).ok
 
 
+@pytest.mark.parametrize("mode", ["plan", "verify"])
+def test_only_an_apply_runs_an_own_command(opened, fleet, mode) -> None:
+    chapter = opened(mode)
+    assert list(chapter.run_command("touch ~/mark").frame["status"]) == ["not run"]
+    announced = ["the apply runs a command of the operator on node1, node2: touch ~/mark"]
+    assert chapter.finish().commands == (announced if mode == "plan" else [])
+    assert not list(fleet.directory.glob("node*/mark"))
+
+
+def test_an_own_command_leaves_out_hosts_that_the_run_may_not_change(opened, fleet, monkeypatch) -> None:
+    monkeypatch.setattr(Scope, "of_environment", lambda: Scope(hosts=("node1",)))
+    table = opened().run_command("touch ~/mark")
+    assert table.frame[["hosts", "status"]].values.tolist() == [["node1", "0"], ["node2", "not run"]]
+    assert [path.parent.name for path in fleet.directory.glob("node*/mark")] == ["node1"]
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply", "verify"])
+def test_a_reading_command_runs_in_every_mode_and_is_no_change(opened, mode) -> None:
+    chapter = opened(mode)
+    assert list(chapter.run_command("echo read", read_only=True).frame["output"]) == ["read"]
+    assert not chapter.finish().commands
+    assert [item.output for item in executions(chapter)] == ["read", "read"]
+    assert not host_history.ChangeFilter().runs(history_of(chapter.directory))
+
+
 def test_an_own_command_is_shown_whole_and_without_its_password(opened) -> None:
-    chapter = opened("plan")
+    chapter = opened()
     table = chapter.run_command(": mysql -e 'select 1;' -pKq7v; : -e A=b x -y; rm -f ~/credentials ~/old", "node1")
     summary = chapter.finish()
     pages = [(chapter.directory / name).read_text() for name in (journal.NAME, "report.html")]
@@ -272,7 +299,7 @@ def test_an_own_command_is_shown_whole_and_without_its_password(opened) -> None:
 
 def test_the_table_of_an_own_command_has_both_ends_of_a_long_output(opened) -> None:
     script = 'n=0; while [ "$n" -lt 30000 ]; do n=$((n + 1)); echo "$n"; done'
-    (output,) = opened("plan").run_command(script).frame["output"]
+    (output,) = opened().run_command(script).frame["output"]
     assert re.fullmatch(r"1\n2\n[\d\n]{1,2000}‹[\d,]+ characters left out›[\d\n]{1,2000}\n30000\n?", output)
 
 
