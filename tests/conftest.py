@@ -146,3 +146,15 @@ def sent_scripts_fit_centos7(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         f"{problem}\nin {text}" for text in texts for problem in violations(text) if not problem.startswith("cannot")
     ]
     assert not problems, "\n".join(problems)
+
+
+@pytest.fixture(autouse=True)
+def image_volumes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
+    """What hosts answer about their tasks' anonymous volumes: by default, none. The lab's nodes are really read."""
+    answers: dict[str, object] = {}
+    if not ON_NODES.match(request.node.nodeid):
+        monkeypatch.setattr(
+            "runbook.services.marathon.apps.image_volumes._read_hosts",
+            lambda _, names: {name: answers.get(name, {}) for name in names},
+        )
+    return answers

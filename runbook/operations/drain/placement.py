@@ -13,6 +13,7 @@ import pandas as pd
 
 from runbook.services.common.host_data import Storage
 from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage, SlaveFit
+from runbook.services.marathon.apps.image_volumes import find_image_volumes
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, MarathonTask
@@ -88,11 +89,17 @@ def data_at_stake(moves: Iterable[TaskMove]) -> list[str]:
 class DrainForecast:
     """A model of the slaves and their tasks, from which `drain` removes one slave after the other.
 
-    `marathon` is asked for its role and version, if the placement depends on them.
+    `marathon` is asked for its role and version, if the placement depends on them. With `site`, a drained host
+    is read for the data in its tasks' image volumes.
     """
 
     def __init__(
-        self, registrations: Registrations, apps: Iterable[App], tasks: Iterable[Task], marathon: Marathon | None = None
+        self,
+        registrations: Registrations,
+        apps: Iterable[App],
+        tasks: Iterable[Task],
+        marathon: Marathon | None = None,
+        site: Site | None = None,
     ) -> None:
         cluster = registrations.cluster
         assert cluster is not None
@@ -109,6 +116,7 @@ class DrainForecast:
         self._foreign = sorted(foreign, key=lambda task: task.id)
         self._silent = {slave.id for slave in cluster.slaves if not slave.is_connected}
         self._drained: set[str] = set()
+        self._site = site
 
     @classmethod
     def ask(cls, site: Site) -> DrainForecast:
@@ -119,7 +127,7 @@ class DrainForecast:
         if not site.having("marathon"):
             return cls(registrations, (), ())
         with Marathon.of(site) as marathon:
-            return cls(registrations, marathon.apps(), marathon.tasks(), marathon)
+            return cls(registrations, marathon.apps(), marathon.tasks(), marathon, site)
 
     def slave_id(self, host: str) -> str | None:
         """Return the id of a host's slave; None if the leader does not list it, so that its tasks are unknown."""
@@ -143,10 +151,13 @@ class DrainForecast:
         if host not in self._ids:
             return []
         self._drained.add(self._ids[host])
+        leaving = [task for task in self._tasks.values() if task.slave_id == self._ids[host]]
+        found = find_image_volumes(self._site, self.apps, leaving) if self._site else {}
         moves = []
-        for name in sorted({task.app for task in self._tasks.values() if task.slave_id == self._ids[host]}):
+        for name in sorted({task.app for task in leaving}):
             app = self.apps[name]
-            moves += self._drain_app(host, app, (instances or {}).get(name, app.instances))
+            volumes = {str(volume) for task in leaving if task.app == name for volume in found.get(task.id, ())}
+            moves += self._drain_app(host, app, (instances or {}).get(name, app.instances), volumes)
         reason = "no app of Marathon lists it on this slave: its framework decides whether to start it again"
         for task in (task for task in self._foreign if task.slave_id == self._ids[host]):
             moves.append(
@@ -154,15 +165,20 @@ class DrainForecast:
             )
         return moves
 
-    def _drain_app(self, host: str, app: MarathonApp, instances: int) -> list[TaskMove]:
-        """Return the prediction for each task of one app on a host, and move or remove these tasks in the model."""
+    def _drain_app(self, host: str, app: MarathonApp, instances: int, found: set[str]) -> list[TaskMove]:
+        """Return the prediction for each task of one app on a host, and move or remove these tasks in the model.
+
+        `found` describes the data in the image volumes of these tasks, which no successor gets.
+        """
         tasks = [task for task in self._tasks.values() if task.app == app.id]
         on_host = [task for task in tasks if task.slave_id == self._ids[host]]
-        data, leaves_data = app.data, self._may_leave_data_behind(app, host)
+        data = tuple(sorted(found.union(app.data)))
+        is_anonymous = bool(found) or any(volume.storage is Storage.ANONYMOUS for volume in app.volumes)
+        leaves_data = is_anonymous or self._may_leave_data_behind(app, host)
         is_silent = self._ids[host] in self._silent
         surplus = 0 if data or is_silent else max(0, len(tasks) - instances)
         moves = [TaskMove(host, app.id, task.id, Effect.MOVES, "replaced already") for task in on_host[:surplus]]
-        obstacle = "it is lost with its slave" if is_silent else next(_list_scale_up_obstacles(app), "")
+        obstacle = "it is lost with its slave" if is_silent else next(_list_scale_up_obstacles(app, data), "")
         for task in on_host[surplus:]:
             effect, reason = Effect.MOVES, ""
             fit, lacks = self._find_room(app, tasks)
@@ -200,9 +216,9 @@ class DrainForecast:
         return None, "; ".join(lacks) or "there is no other slave"
 
 
-def _list_scale_up_obstacles(app: MarathonApp) -> Iterator[str]:
+def _list_scale_up_obstacles(app: MarathonApp, data: Sequence[str]) -> Iterator[str]:
     """Yield the reasons why an app must not run an additional task, even if there is room."""
-    if app.data:
-        yield f"it writes to {', '.join(app.data)}, so it gets no additional task"
+    if data:
+        yield f"it writes to {', '.join(data)}, so it gets no additional task"
     if app.upgrade.over_capacity == 0:
         yield "its upgradeStrategy allows no additional task (maximumOverCapacity is 0)"

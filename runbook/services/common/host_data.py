@@ -20,6 +20,8 @@ Json = Mapping[str, Any]
 
 SANDBOX = "/mnt/mesos/sandbox"
 """The mount point of a task's sandbox: the default of mesos-slave's `sandbox_directory`."""
+ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
+"""The names that Docker gives to volumes that have none."""
 _SANDBOX_ON_HOST = re.compile(r"/slaves/[^/]+/frameworks/[^/]+/executors/[^/]+/runs/[^/]+(/|$)")
 _HOST_ACCESS = re.compile(
     r"/|/dev(/log)?|/etc/(localtime|timezone)|(/var)?/run|/var/log(/journal)?|/var/lib/docker(/containers)?"

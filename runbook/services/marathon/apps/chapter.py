@@ -14,9 +14,8 @@ from runbook.events import Note, emit_note
 from runbook.records.summary import Summary
 from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.first_pass import FreshFactsNeeded
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import NOT_SELECTED, Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.marathon.apps.deployments import DeployedApp

@@ -17,6 +17,7 @@ from runbook._util.hashing import sha256
 from runbook._util.wording import plural
 from runbook.remote.engine.change import Change
 from runbook.services.common.host_data import DataVolume, Storage
+from runbook.services.marathon.apps.image_volumes import find_image_volumes
 from runbook.services.marathon.definitions import App, app_id, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.site import Site
@@ -44,7 +45,7 @@ class AppTransition:
     `restarts`: tasks are replaced; otherwise only their number changes. `only`: the ids of the tasks that end, if the
     caller chooses them. Marathon then starts each replacement after the end of its predecessor. `relocates`: the
     caller knows that the data is left behind, although the definitions do not show it. `shared`: the other writers
-    of its data, which `shared_data.DataWriters` finds.
+    of its data, which `shared_data.DataWriters` finds. `found`: the volumes with data that only the tasks' hosts show.
     """
 
     current: App
@@ -53,6 +54,7 @@ class AppTransition:
     only: frozenset[str] | None = None
     relocates: bool = False
     shared: tuple[SharedVolume, ...] = ()
+    found: frozenset[DataVolume] = frozenset()
 
     @classmethod
     def creating(cls, app: App) -> AppTransition:
@@ -81,6 +83,13 @@ class AppTransition:
         """Return the transition by a rollback, which restores a whole definition: what it lacks is dropped."""
         dropped = any(current.get(name) and not previous.get(name) for name in ("container", "constraints"))
         return cls(current, previous, dropped or cls.between(current, previous).restarts)
+
+    def with_image_volumes(self, site: Site) -> AppTransition:
+        """Return a copy that has `found`. If Docker tasks end, their hosts are read."""
+        if not self.ending:
+            return self
+        by_task = find_image_volumes(site, {task.app: self._old for task in self._tasks}, self._tasks)
+        return replace(self, found=frozenset().union(*by_task.values()))
 
     @property
     def gate(self) -> str | None:
@@ -226,12 +235,12 @@ class AppTransition:
 
     @property
     def _volumes_before(self) -> frozenset[DataVolume]:
-        return frozenset(volume for app in self._in_force for volume in app.volumes)
+        return self.found.union(volume for app in self._in_force for volume in app.volumes)
 
     @property
     def _data(self) -> str:
         in_use = dict.fromkeys(place for app in self._in_force for place in app.data)
-        return ", ".join(in_use or self._old.data)
+        return ", ".join(dict.fromkeys([*(in_use or self._old.data), *sorted(map(str, self.found))]))
 
     @property
     def _in_force(self) -> list[MarathonApp]:

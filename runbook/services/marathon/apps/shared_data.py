@@ -57,10 +57,12 @@ class DataWriters:
         return cls(site, (app_of(site, key) for key in site.apps), listing)
 
     def beside(self, transition: AppTransition) -> AppTransition:
-        """Return a copy of `transition` whose `shared` lists other writers of its volumes. Marathon may be asked.
+        """Return a copy of `transition` whose `shared` lists other writers of its volumes, and that has `found`.
 
-        Raises StepFailed if it adds a second writer to MySQL's directory, or if Marathon does not list the others.
+        Marathon may be asked, and hosts read. Raises StepFailed if the transition adds a second writer to MySQL's
+        directory, or if Marathon does not list the others.
         """
+        transition = transition.with_image_volumes(self._site)
         if transition.desired is None or not transition.starts:
             return transition
         name, desired = transition.current["id"], MarathonApp.of(transition.desired)

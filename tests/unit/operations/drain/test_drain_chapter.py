@@ -21,6 +21,7 @@ from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.maintenance import MaintenanceMode, is_idle
@@ -135,6 +136,15 @@ def test_app_leaves_its_data_only_behind_the_gate_for_that(cluster: FakeSlaves) 
     cluster.definitions["/db"]["constraints"] = [["hostname", "CLUSTER", cluster.slaves["node3"]["hostname"]]]
     drain("drain-slave", "interrupt-tasks")
     assert cluster.requests[-1] == "down"
+
+
+def test_data_in_a_volume_of_the_image_has_that_gate_too(cluster: FakeSlaves, image_volumes: dict) -> None:
+    cluster.deploy("/redis", "node3", container={"type": "DOCKER", "docker": {"image": "redis"}})
+    (task,) = cluster.tasks("/redis")
+    image_volumes["node3"] = {task["id"]: [DataVolume(Storage.ANONYMOUS, "/data")]}
+    with pytest.raises(GateRefused, match=r"'move-app-data'.*/redis keeps data in anonymous volume at /data"):
+        drain("drain-slave", "interrupt-tasks")
+    assert cluster.requests == []
 
 
 def test_task_that_starts_after_the_gates_is_not_ended(cluster: FakeSlaves) -> None:
