@@ -141,6 +141,7 @@ docker:
   package: docker-engine
   version: null # null: the newest version in the yum repository; 1.11.1 in the 2016 guide (0.3)
   settings: {} # keys of daemon.json, for instance {log-level: warn}; null removes one
+  allowed_settings: [] # keys of daemon.json that others maintain, and that are no drift
   allowed_drop_ins: [] # as for the master, for instance [http-proxy.conf]
 
 # (6) MySQL as a Docker task of Marathon.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from runbook.errors import Problem
-from runbook.site.source import ParameterFile, as_location
+from runbook.site.source import ParameterFile
 
 RETIRED: Mapping[str, str] = {
     "backups.data": "the data of all apps is saved, except that in `backups.exclude`",
@@ -17,7 +17,7 @@ RETIRED: Mapping[str, str] = {
 def drop_retired(file: ParameterFile) -> None:
     """Remove the retired parameters from the data of a file. Their lines stay known."""
     for name in filter(file.gives, RETIRED):
-        *sections, key = as_location(name)
+        *sections, key = name.split(".")
         data = file.data
         for section in sections:
             data = data[section]

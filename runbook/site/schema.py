@@ -247,7 +247,7 @@ class HostParameters(Parameters):
     # the services that the host runs
     roles: Annotated[tuple[Role, ...], AfterValidator(_require_not_empty), AfterValidator(_require_unique)]
     ssh: SshParameters = SshParameters()
-    read_only: Switch = False  # plan, apply and verify leave this host out; quorums still count it
+    read_only: Switch = False  # plan and apply leave this host out; verify compares it, and quorums count it
     # parameters that have another value on this host, by their dotted names, such as {mesos.slave.work_dir: /data}
     overrides: dict[str, JsonValue] = {}
     # ZooKeeper's id of this member (2.2.1); null: the position among the zookeeper hosts, from 1. ZooKeeper's guide
@@ -440,6 +440,8 @@ class DockerParameters(Parameters):
     version: Version | None = None  # version-release; null: the newest in the yum repository
     # keys of daemon.json, such as {log-level: warn}; null removes one. `insecure-registries` only adds entries.
     settings: DeclaredJson = {}
+    # names (with * and ?) of keys in daemon.json that others maintain: not reported as drift
+    allowed_settings: tuple[SettingName, ...] = ()
     # file names of drop-ins that administrators maintain, for instance for a proxy: not reported as drift
     allowed_drop_ins: tuple[DropIn, ...] = ()
 

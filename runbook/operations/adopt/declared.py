@@ -115,6 +115,9 @@ def _list_undeclared_settings(
     draft: Draft, host: ClusterHost, role: DaemonRole, declared: Mapping[str, Any]
 ) -> Iterator[str]:
     """Yield the names of the settings that `verify` would still report on a host with these `declared` values."""
+    if role == "docker":
+        yield from (key for key in host.daemon(role).keys if key not in declared)
+        return
     if role != "zookeeper":
         if flags := host.daemon(role).flags:
             unfiled = (flag for flag in host.daemon(role).unfiled if flag.name not in declared)

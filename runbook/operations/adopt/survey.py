@@ -69,7 +69,8 @@ class DaemonSurvey:
 
     `problem`: why the host does not show it. `report`: its own answer, if it was asked. `declarable`: its settings
     that have no parameter of their own, as far as `flags` or `settings` may have them. `waiting`, `waiting_drop_ins`:
-    the names of the further settings and of the drop-ins that only its next start activates.
+    the names of the further settings and of the drop-ins that only its next start activates. `keys`: all those of
+    daemon.json that could be declared or allowed.
     """
 
     running: bool = False
@@ -81,6 +82,7 @@ class DaemonSurvey:
     declarable: Mapping[str, Any] = field(default_factory=dict, repr=False)
     waiting: tuple[str, ...] = ()
     waiting_drop_ins: tuple[str, ...] = ()
+    keys: tuple[str, ...] = ()
 
     @classmethod
     def read(cls, step: PackagedDaemon, host: HostFacts) -> DaemonSurvey:
@@ -104,8 +106,9 @@ class DaemonSurvey:
                 daemon = replace(daemon, waiting=waiting)  # also if the program cannot be asked for its flags
                 return replace(daemon, declarable=declarable(flags, host))
             if daemon.flags is None and daemon.running:
-                waiting = docker_settings.DaemonJson.of(host).waiting_keys
-                return replace(daemon, declarable=docker_settings.declarable(daemon_json(host)), waiting=waiting)
+                file = docker_settings.DaemonJson.of(host)
+                daemon = replace(daemon, waiting=file.waiting_keys, keys=tuple(file.list_undeclared(())))
+                return replace(daemon, declarable=docker_settings.declarable(daemon_json(host)))
             return daemon
         except StepFailed as error:
             return replace(daemon, problem=error.message)

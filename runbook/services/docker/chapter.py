@@ -192,7 +192,7 @@ class DockerHosts(ChapterWithApps):
         Raises ApplyFailed, CheckFailed and GateRefused.
         """
         if not self._has_marathon:
-            return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON)
+            return skipped(self.mode, DeployedApp.service, f"app {app_id(self.APP)}", NO_MARATHON, routine=True)
         if self._name != self.APP:
             return self._prove("Marathon runs a Docker app", self._start_temporary_app, also=[temporary.IMAGE_TRIAL])
         return DeployedApp(self.site, app_of(self.site, self.APP), gated=True).run(self.mode, self.members.approval)

@@ -281,6 +281,15 @@ def settings_to_activate(host: HostFacts, declared: Mapping[str, Any]) -> Settin
     return file.edited_since(started_at(host, daemon), host, declared)
 
 
+def find_unloaded_settings(host: HostFacts, declared: Mapping[str, Any]) -> SettingStates:
+    """Return the declared keys that `docker info` omits, unless Docker has loaded their values. Raises FactUnknown."""
+    if not declared:
+        return SettingStates("docker")
+    edited = settings_to_activate(host, {})
+    uncertain = {name: reason for name, reason in edited.uncertain.items() if name in declared}
+    return replace(edited.only(declared), uncertain=uncertain)
+
+
 def _parse_unreported_settings(text: str) -> dict[str, Any]:
     file = DaemonJson.of_file(text, {})
     return {key: file.content[key] for key in file.unreported}

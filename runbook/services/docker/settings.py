@@ -1,7 +1,7 @@
 """Read Docker's settings from daemon.json.
 
-The runbook writes `docker.settings` and `insecure-registries` there. Another setting is an administrator's, and never a
-reason to restart Docker.
+The runbook writes `docker.settings` and `insecure-registries` there. Another setting is an administrator's: it is
+drift unless `docker.allowed_settings` names it, and never a reason to restart Docker.
 
 Source: dockerd's reference, 'Daemon configuration file'.
 """
@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from typing import Any
 
 from runbook.facts import FactUnknown, HostFacts
@@ -143,6 +144,11 @@ class DaemonJson:
         """The undeclared settings that await a restart, each with its value in use and its value afterwards."""
         return {name: values for name, values in self.waiting.items() if name not in self.due}
 
+    def list_undeclared(self, allowed: Collection[str]) -> list[str]:
+        """Return the keys of the file that are neither declared nor match a pattern in `allowed`."""
+        others = sorted(self.content.keys() - self.declared.keys() - {"insecure-registries"})
+        return [key for key in others if not any(fnmatchcase(key, pattern) for pattern in allowed)]
+
     def require_answer(self) -> None:
         """Raise FactUnknown if Docker runs but did not report its settings."""
         if self.silence:
@@ -154,9 +160,10 @@ class DaemonJson:
 
 @dataclass(frozen=True)
 class SettingsInUse(FactStep, ReportOnlyStep):
-    """Reports the settings of daemon.json that the running Docker does not use, and a file that it cannot read."""
+    """Reports the settings of daemon.json that are undeclared or not in use, and a file that Docker cannot read."""
 
     declared: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    allowed: tuple[str, ...] = ()
 
     @property
     def label(self) -> str:
@@ -167,12 +174,15 @@ class SettingsInUse(FactStep, ReportOnlyStep):
         return (Unit(UNIT), FileText(SETTINGS))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a report if daemon.json is invalid, or has undeclared settings that await a restart; else None."""
+        """Return a report if daemon.json is invalid, or has undeclared settings; else None."""
         settings = DaemonJson.of(host, self.declared)
         if settings.invalid:
             return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)
         settings.require_answer()
-        if not settings.foreign:
-            return None
-        summary = f"the next start of Docker activates {settings}: the runbook leaves it as is"
-        return Change(summary, before_after(settings.foreign), kept=True)
+        if settings.foreign:
+            summary = f"the next start of Docker activates {settings}: the runbook leaves it as is"
+            return Change(summary, before_after(settings.foreign), kept=True)
+        if keys := settings.list_undeclared(self.allowed):
+            way = "declare it in docker.settings, accept it in docker.allowed_settings, or remove it"
+            return Change(f"not in the parameters: {', '.join(keys)}; the runbook leaves it as is ({way})", kept=True)
+        return None

@@ -29,6 +29,7 @@ from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
@@ -163,6 +164,12 @@ class DockerPackage(Package):
 class DockerUnit(PackagedDaemon):
     """Base of the steps that restart Docker. A rollback needs a new approval if it would end a new container."""
 
+    known_settings: tuple[str, ...] = field(default=(), kw_only=True, compare=False, repr=False)
+
+    def guard_start(self, start: Change, docker: DockerRestart) -> Change:
+        """Return the `start` of a stopped Docker, with gates for the keys of daemon.json beyond `known_settings`."""
+        return add_start_gates(start, "docker", SETTINGS, docker.settings.list_undeclared(self.known_settings))
+
     def read_daemon(self, host: HostFacts) -> DaemonReading:
         daemon = super().read_daemon(host)
         containers = Workload.of(host).containers if daemon.instance else ()
@@ -223,6 +230,8 @@ class DockerService(DockerUnit):
         docker = DockerRestart.of(host, self.declared)
         if self.running:
             docker.launch.require_known()
+        if change is None and self.running:
+            change = _plan_for_unloaded_settings(host, self.declared)
         if change is None:
             return _report_obstacles(docker)
         if {"restart", "stop"} & set(change.actions):
@@ -231,10 +240,20 @@ class DockerService(DockerUnit):
         starts_another = "start" in change.actions and docker.is_read
         if "restart" in change.actions or starts_another:
             return docker.guarded(change)
-        return change
+        return self.guard_start(change, docker) if "start" in change.actions else change
 
     def script(self, change: Change) -> str:
         return (REMEMBER if "restart" in change.actions else "") + super().script(change)
+
+
+def _plan_for_unloaded_settings(host: HostFacts, declared: Mapping[str, Any]) -> Change | None:
+    """Return a restart if someone has written a declared setting that the running Docker may not have loaded."""
+    unloaded = restart.find_unloaded_settings(host, declared)
+    names = [*(change.name for change in unloaded.changes()), *unloaded.uncertain]
+    if not names:
+        return None
+    summary = f"restart, because {SETTINGS} is newer than Docker, which may run without {', '.join(names)}"
+    return add_cost_gates(Change(summary, actions=("restart",)), unloaded)
 
 
 def _report_obstacles(docker: DockerRestart) -> Change | None:
@@ -276,7 +295,17 @@ def install(site: Site, host: HostParameters | None = None) -> Step:
 
 def service(site: Site) -> DockerService:
     """Return the step for the service."""
-    return DockerService(package=site.docker.package, allowed_drop_ins=site.docker.allowed_drop_ins)
+    return DockerService(
+        package=site.docker.package,
+        allowed_drop_ins=site.docker.allowed_drop_ins,
+        known_settings=list_known_settings(site),
+    )
+
+
+def list_known_settings(site: Site) -> tuple[str, ...]:
+    """Return the patterns of the keys in daemon.json that the parameters allow, or declare for any host."""
+    declared = {key for host in site.hosts for key in site.declared(host, "docker")}
+    return (*site.docker.allowed_settings, *sorted(declared))
 
 
 def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:
@@ -307,7 +336,7 @@ def drift(site: Site, declared: Mapping[str, Any] | None = None) -> tuple[Step, 
         PackagedUnit(f"{UNIT}.socket", package, allowed=allowed, verify=False),
         SafePaths(UNIT, PATHS),
         ClosedToOthers("Docker's socket and data", ("/var/run/docker.sock", "/var/lib/docker")),
-        settings.SettingsInUse(declared or {}),
+        settings.SettingsInUse(declared or {}, site.docker.allowed_settings),
     )
 
 

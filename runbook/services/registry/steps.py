@@ -390,6 +390,7 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
         package=site.docker.package,
         own_drop_ins=(DROPIN,),
         allowed_drop_ins=site.docker.allowed_drop_ins,
+        known_settings=docker_steps.list_known_settings(site),
         registry=address,
         secure=site.registry.security == "tls",
         trust=trust,
@@ -443,6 +444,8 @@ class DockerWithTrust(docker_steps.DockerUnit):
             step = replace(self, gate=docker_steps.RESTART, consequence=planned_consequence)
         change = PackagedDaemon.plan_on(step, host, pending)
         is_up = self.unit_on(host).sub != "auto-restart"  # between two crashes there is no process to signal
+        if change is not None and "start" in change.actions:
+            return self.guard_start(change, docker)
         if change is None or "restart" not in change.actions:
             return change
         if self.tasks:

@@ -18,14 +18,14 @@ from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
-from runbook.services.common.daemon.costs import add_cost_gates, listing_foreign
+from runbook.services.common.daemon.costs import add_cost_gates, add_foreign_gate, add_start_gates
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.files import MemberFiles, note_files, read_paths
 from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, newest_log
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
-from runbook.services.zookeeper.restart import MemberRestart, refuse_moved_data, settings_to_activate
+from runbook.services.zookeeper.restart import MemberRestart, find_foreign_keys, refuse_moved_data, settings_to_activate
 from runbook.services.zookeeper.running import RunningSettings
 from runbook.site import Site
 from runbook.steps import CommandService
@@ -124,7 +124,7 @@ class ManagedMember(MemberService):
     """The member of a site. A restart changes nothing else about it that its plan does not show.
 
     It keeps its user, unless `zookeeper.user` names another, and the unit that started it. With
-    `zookeeper.start_at_boot`, a member that was started by hand is restarted by the runbook's unit. A restart that
+    `zookeeper.start_at_boot`, a member that was started by hand is restarted by the runbook's unit. A start that
     activates files which others changed (`MemberFiles`) needs the gate `activate-foreign-flags`. It keeps the options
     and variables of its process, or is refused before the stop (`MemberRestart`).
     """
@@ -184,7 +184,9 @@ class ManagedMember(MemberService):
             change = replace(change, summary=f"{change.summary} (as user {files.user})")
         changed = files.changes(self.site.zookeeper.allowed_settings)
         if "stop" not in change.actions:
-            return listing_foreign(change, changed)
+            consequence = f"the start may activate changes by others: {'; '.join(map(str, changed))}"
+            change = add_foreign_gate(change, changed, consequence)
+            return add_start_gates(change, "zookeeper", "zoo.cfg", find_foreign_keys(files.member))
 
         reported = self.running_settings.differences if self.running_settings else {}
         refuse_moved_data(files.member, self.zoo_cfg, reported)

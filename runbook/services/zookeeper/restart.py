@@ -54,9 +54,18 @@ def settings_to_activate(member: HostMember) -> SettingStates:
         _select_nondefault_keys(member.config),
         parse=lambda backup: _select_nondefault_keys(ZooCfg.parse(backup.data)),
     )
+    return file.edited_since(started_at(member.host, member.process), member.host, _get_declared(member))
+
+
+def find_foreign_keys(member: HostMember) -> list[str]:
+    """Return the keys of zoo.cfg that the parameters neither set nor allow, and that differ from their defaults."""
+    known = (*member.site.zookeeper.allowed_settings, *_get_declared(member), *member.config.groups)
+    return list(foreign_settings(member.config, known, member.config.servers))
+
+
+def _get_declared(member: HostMember) -> Mapping[str, object]:
     own = next((host for host in member.site.hosts if host.name == member.host.name), None)
-    declared = member.site.declared(own, "zookeeper") if own else member.site.zookeeper.settings
-    return file.edited_since(started_at(member.host, member.process), member.host, declared)
+    return member.site.declared(own, "zookeeper") if own else member.site.zookeeper.settings
 
 
 def _select_nondefault_keys(config: ZooCfg) -> dict[str, str]:

@@ -379,7 +379,9 @@ CASES: dict[str, Case] = {
     "marathon.https_port": Case(8444, marathon_client, HTTPS),
     "marathon.disable_http": Case(True, marathon_client, HTTPS),
     "marathon.ca": Case("ca.pem", marathon_client, HTTPS),
-    **of_steps("docker", package="docker-ce", version="25.0.5-1", allowed_drop_ins=["proxy.conf"]),
+    **of_steps(
+        "docker", package="docker-ce", version="25.0.5-1", allowed_drop_ins=["proxy.conf"], allowed_settings=["dns"]
+    ),
     **of_steps("mysql", password=SECOND, root_password=SECOND),
     "registry.allowed_settings": Case(["memory"]),
     "registry_web.allowed_settings": Case(["memory"]),

@@ -21,7 +21,7 @@ Administrator's Guide (3.4 to 3.8); dockerd's reference.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum
 from fnmatch import fnmatchcase
@@ -38,7 +38,7 @@ INTERRUPT = "interrupt-tasks"
 """The gate before a change that ends running tasks."""
 
 ACTIVATE = "activate-foreign-flags"
-"""The gate before a restart that activates a flag or drop-in which no parameter names."""
+"""The gate before a start or restart that activates a flag or drop-in which no parameter names."""
 
 DROP = "drop-settings"
 """The gate before a restart after which a daemon lacks a setting that its process has."""
@@ -396,12 +396,18 @@ def add_foreign_gate(change: Change, foreign: Iterable[object], consequence: str
 
     Foreign settings are those that no parameter names. Without any, `change` is returned as it is.
     """
-    settings = list(foreign)
-    if not settings:
+    lines = "".join(f"+foreign {setting}\n" for setting in foreign)
+    if not lines:
         return change
-    return listing_foreign(change, settings).with_gate(ACTIVATE, consequence)
+    return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)
 
 
-def listing_foreign(change: Change, foreign: Iterable[object]) -> Change:
-    """Return a copy of `change` with a line in its diff for each of the `foreign` settings. It adds no gate."""
-    return replace(change, diff=change.diff + "".join(f"+foreign {setting}\n" for setting in foreign))
+def add_start_gates(start: Change, role: DaemonRole, file: str, foreign: Collection[str]) -> Change:
+    """Return the `start` of a stopped daemon with the gates of a restart that activates the `foreign` keys of `file`.
+
+    No process shows which of them the daemon has run with, so each counts as new.
+    """
+    names = sorted(foreign)
+    consequence = f"the start may activate {', '.join(names)} of {file}, which the parameters neither set nor allow"
+    uncertain = dict.fromkeys(names, "no process shows its former value")
+    return add_foreign_gate(add_cost_gates(start, SettingStates(role, uncertain=uncertain)), names, consequence)

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.wording import plural
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile, PathStatus
@@ -30,7 +31,6 @@ from runbook.services.common.daemon.costs import (
     add_cost_gates,
     add_foreign_gate,
     cost_of,
-    listing_foreign,
 )
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
@@ -154,7 +154,7 @@ def package_mark(name: str) -> str:
 class PackagedDaemon(Service):
     """A service that a package installs. It is also restarted if the package was installed after the service started.
 
-    A restart that would activate a foreign drop-in of the unit needs the gate `activate-foreign-flags`. A drop-in is
+    A start that may activate a foreign drop-in of the unit needs the gate `activate-foreign-flags`. A drop-in is
     foreign unless a package installed it, its path is in `own_drop_ins`, or its file name is in `allowed_drop_ins`.
     """
 
@@ -170,18 +170,19 @@ class PackagedDaemon(Service):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change of the service. A restart is irreversible after an upgrade, and gated for new drop-ins."""
         change = super().plan_on(host, pending)
-        if change is None or "restart" not in change.actions:
+        if change is None or not starts(change):
             return change
-        if self._find_newer_inputs(host, pending).package:
+        effect = "the restart activates" if "restart" in change.actions else "the start may activate"
+        if "restart" in change.actions and self._find_newer_inputs(host, pending).package:
             change = replace(change, irreversible=f"the package {self.package} is replaced")
         waiting = [file.path for file in self.waiting_drop_ins(host)]
-        consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
+        consequence = f"{effect} {', '.join(waiting)}, which the runbook did not write"
         return add_foreign_gate(change, [f"drop-in: {path}" for path in waiting], consequence)
 
     def waiting_drop_ins(self, host: HostFacts) -> list[HostFile]:
-        """Return the foreign drop-ins that changed after the service started. Raises FactUnknown."""
+        """Return the foreign drop-ins that changed after the service started; all if it is down. Raises FactUnknown."""
         started = self.started_on(host)
-        return [file for file in self.foreign_drop_ins(host) if started is not None and file.changed > started]
+        return [file for file in self.foreign_drop_ins(host) if started is None or file.changed > started]
 
     def foreign_drop_ins(self, host: HostFacts) -> list[HostFile]:
         """Return the foreign drop-ins on a host. Raises FactUnknown."""
@@ -288,7 +289,11 @@ class ConfiguredDaemon(PackagedDaemon):
 
         # Add the gates for what the start activates.
         if written.launch.process is None:
-            change = listing_foreign(change, foreign_flags(written, self._accepted_names))
+            foreign = foreign_flags(written, self._accepted_names)
+            consequence = (
+                f"the start may activate {plural(len(foreign), 'foreign flag')}: {', '.join(map(str, foreign))}"
+            )
+            change = add_foreign_gate(change, foreign, consequence)
         elif "restart" in change.actions:
             change = add_restart_gates(change, self.name, written, self._accepted_names)
         settings = settings_to_activate(current, edits, self._accepted_names, self.watched, pending)

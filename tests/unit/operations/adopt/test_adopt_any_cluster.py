@@ -578,7 +578,7 @@ def test_secrets_and_computed_values_are_only_allowed(cluster: Cluster) -> None:
     )
     assert site.zookeeper.allowed_settings == (*SITE.zookeeper.allowed_settings, "ssl.keyStore.password")
     assert site.declared(site.hosts[0], "mesos_slave") == {}
-    assert result.text.count("# found, but their values are not written") == 3
+    assert result.text.count("# found, but their values are not written") == 4
 
 
 @pytest.mark.parametrize(("option", "is_written"), [("-Dagent.license_key=hunter22", False), ("-Dagent.name=a", True)])

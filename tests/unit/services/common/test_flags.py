@@ -285,9 +285,9 @@ def test_a_restart_that_activates_a_foreign_drop_in_needs_a_gate() -> None:
     assert changed(master_service(allowed).plan(daemon.host.state())).gate is None
 
 
-def test_a_start_shows_the_foreign_flags_that_it_activates() -> None:
+def test_a_start_asks_about_the_foreign_flags_that_it_activates() -> None:
     change = changed(planned(Daemon(files=PINGS, words=(), environment={})))
-    assert (change.actions, change.gate) == (("start",), None)
+    assert (change.actions, change.gate) == (("start",), "activate-foreign-flags")
     assert "+foreign --max_slave_ping_timeouts=10 (/etc/mesos-master/max_slave_ping_timeouts)\n" in change.diff
 
 

@@ -37,6 +37,14 @@ def steps(declared: dict[str, Any]) -> tuple[Step, ...]:
     return configured_service(site, site.hosts[0])[-3:]
 
 
+def keep_copy(host: ModelHost, loaded: dict[str, Any]) -> ModelHost:
+    """Add the runbook's copy of the daemon.json with which Docker has started."""
+    record = f"{state_path('backup')}/1"
+    host.mkdir(state_path("backup")).mkdir(record).write(record + SETTINGS, json.dumps(loaded))
+    host.files[record + SETTINGS] = replace(host.files[record + SETTINGS], changed=STARTED + 40)
+    return host
+
+
 def planned(host: ModelHost, declared: dict[str, Any]) -> tuple[Change, Change]:
     _, write, daemon = steps(declared)
     edit, restart = host.plan(write), host.plan(daemon, *write.touches)
@@ -100,7 +108,10 @@ def test_only_a_docker_without_data_may_get_another_storage() -> None:
 
 def test_a_written_setting_is_drift_until_docker_has_read_it() -> None:
     declared: dict[str, Any] = {"debug": True}
-    reloaded = docker().write(SETTINGS, json.dumps(declared), STARTED + 50)  # as after chapter 7
+    reloaded = docker().write(SETTINGS, json.dumps(declared), STARTED + 50)
+    assert reloaded.plan(steps(declared)[2]).summary.endswith("is newer than Docker, which may run without debug")
+    assert keep_copy(reloaded, {}).plan(steps(declared)[2]).actions == ("restart",)
+    keep_copy(reloaded, declared)  # as after chapter 7
     assert [reloaded.plan(step) for step in steps(declared)] == [None] * 3
     interrupted = reloaded.write(WRITTEN, "", STARTED + 50).plan(steps(declared)[2])
     assert interrupted is not None
@@ -111,6 +122,18 @@ def test_a_written_setting_is_drift_until_docker_has_read_it() -> None:
     assert (report, edit) == (None, None)
     assert restart is not None
     assert "-log-driver: json-file\n+log-driver: journald" in restart.diff
+
+
+def test_an_undeclared_key_is_drift_unless_it_is_allowed() -> None:
+    host, report = docker({"iptables": False, "insecure-registries": ["a:1"]}), steps({"debug": None})[0]
+    assert host.plan(report).summary.startswith("not in the parameters: iptables;")
+    assert host.plan(replace(report, allowed=("ip*",))) is None
+
+
+def test_the_start_of_a_stopped_docker_asks_about_undeclared_keys() -> None:
+    host = stopped_docker().install("docker-engine", "20.10.24-1", 1).write(SETTINGS, '{"bip": "10.9.0.1/24"}')
+    assert set(host.plan(steps({"debug": None})[2]).gates) == {"activate-foreign-flags", "interrupt-tasks"}
+    assert host.plan(steps({"bip": "10.9.0.1/24"})[2]).gates == ()
 
 
 def test_what_adopt_may_declare() -> None:
@@ -129,9 +152,7 @@ def test_what_adopt_may_declare() -> None:
 def test_a_key_that_others_wrote_has_its_cost(loaded: dict[str, str] | None, gates: tuple[str, ...], text: str) -> None:
     host = docker().write(SETTINGS, '{"bip": "10.9.0.1/24"}', STARTED + 50)
     if loaded is not None:
-        record = f"{state_path('backup')}/1"
-        host.mkdir(state_path("backup")).mkdir(record).write(record + SETTINGS, json.dumps(loaded))
-        host.files[record + SETTINGS] = replace(host.files[record + SETTINGS], changed=STARTED + 40)
+        keep_copy(host, loaded)
     _, restart = planned(host, {"log-level": "warning"})
     assert restart.gates == gates
     assert text in restart.consequence

@@ -44,7 +44,10 @@ def state(settings: object, command: str = "/usr/bin/dockerd", **uses: str) -> M
     ],
 )
 def test_waiting_setting_is_named_and_kept(host: ModelHost, waiting: str) -> None:
-    change, restart = host.plan(SettingsInUse()), with_reported_settings(DaemonJson.of(host.facts()), RESTART)
+    change, restart = (
+        host.plan(SettingsInUse(allowed=("log-driver",))),
+        with_reported_settings(DaemonJson.of(host.facts()), RESTART),
+    )
     if not waiting:
         assert (change, restart) == (None, RESTART)
         return

@@ -107,3 +107,12 @@ def test_a_key_that_others_wrote_has_its_cost(line: str, gates: tuple[str, ...])
     host = member().write(ZOO_CFG, f"{HADOOP}{line}\n", STARTED + 100)
     assert host.plan(service(site())).gates == gates
     assert member().write(ZOO_CFG, f"{HADOOP}{line}\n").plan(service(site()), ZOO_CFG).gates == ()
+
+
+def test_the_start_of_a_stopped_member_asks_about_undeclared_keys() -> None:
+    host = ModelHost().write("/usr/bin/java", "", mode=0o755).write(ZOO_CFG, HADOOP)
+    assert host.plan(service(site())).gates == ()
+    host.write(ZOO_CFG, f"{HADOOP}forceSync=no\n")
+    assert set(host.plan(service(site())).gates) == {"activate-foreign-flags", "change-setting"}
+    for accepting in (site(settings={"forceSync": "no"}), site(allowed_settings=("forceSync", "autopurge.*"))):
+        assert host.plan(service(accepting)).gates == ()
