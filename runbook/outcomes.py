@@ -9,12 +9,13 @@ from enum import StrEnum
 from typing import Any
 
 from runbook._util.wording import plural
-from runbook.remote.modes import DIFFERING, DOES_NOT_APPLY, Mode, Status, Verdict
+from runbook.remote.modes import DIFFERING, DOES_NOT_APPLY, NOT_SELECTED, Mode, Status, Verdict
 
 
 class Outcome(StrEnum):
     """How a section, a chapter or a rollout ended, from best to worst.
 
+    `incomplete`: a chapter could not examine something that it was asked to (`is_gap`).
     `drift`: `verify` found a difference. `died`: it ended without reporting an outcome, as after a killed kernel, a
     cell that timed out, or `sys.exit`.
 
@@ -29,6 +30,7 @@ class Outcome(StrEnum):
     OK = "ok"
     CHANGED = "changed"
     WOULD_CHANGE = "would change"
+    INCOMPLETE = "incomplete"
     DRIFT = "drift"
     FAILED = "failed"
     DIED = "died"
@@ -47,7 +49,7 @@ class Outcome(StrEnum):
 INTERRUPTED = "interrupted"
 """How the outcome `died` is shown for a run that was asked to stop, and did so at a safe point."""
 
-EXIT_STATUSES = {Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
+EXIT_STATUSES = {Outcome.INCOMPLETE: 1, Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
 """Exit statuses of the command by outcome; 0 for other outcomes."""
 
 _OF_STEP = {
@@ -93,6 +95,25 @@ def is_omitted(event: Mapping[str, Any]) -> bool:
     if event["event"] == "gate":
         return bool(event["answer"] != "approved")
     return bool(event["event"] == "step" and event["status"] == Status.SKIPPED)
+
+
+def is_gap(event: Mapping[str, Any], mode: Mode) -> bool:
+    """Return whether a step or check was left out, although the run was asked for it. Such a run is never `ok`.
+
+    A plan has no gaps, because what it cannot know yet is examined by its apply.
+    """
+    return mode is not Mode.PLAN and is_omitted(event) and not is_routine(event) and not is_unselected(event)
+
+
+def is_routine(event: Mapping[str, Any]) -> bool:
+    """Return whether a step or check is left out in every such run, as a test is, or has nothing to check."""
+    return bool(event.get("routine")) or not event.get("applies", True)
+
+
+def is_unselected(event: Mapping[str, Any]) -> bool:
+    """Return whether a step or check was left out because `--hosts` does not name its host."""
+    reason: str = event.get("summary") or event.get("evidence") or ""
+    return reason.startswith(NOT_SELECTED)
 
 
 def list_blamed(event: Mapping[str, Any]) -> list[str]:

@@ -24,16 +24,21 @@ SHOWN = 3
 @click.option(
     "--json", "as_json", is_flag=True, help="Print one JSON object, with every host and app, and all findings."
 )
+@click.option(
+    "--without",
+    type=click.Choice(["mysql", "hosts"], case_sensitive=False),
+    multiple=True,
+    help="Leave out a part for which you lack the access: the login to MySQL, or reading the hosts over SSH.",
+)
 @click.pass_context
-def status(ctx: click.Context, site: Path, as_json: bool) -> None:
+def status(ctx: click.Context, site: Path, as_json: bool, without: tuple[str, ...]) -> None:
     """Show the state of SITE, and the cause of any trouble.
 
     Asks each service, logs in to MySQL, and reads the hosts over SSH. It changes nothing, and leaves no record. If a
     part is unhealthy, it prints the cause, its evidence, the next command, and what differs from the parameters.
-    Without SSH or MySQL's passwords it judges the rest, and names what it did not see.
 
     Exit status 0 means that the cluster is healthy, 3 that it works with less than it should have, and 1 that a part
-    does not work or its state is unknown.
+    does not work or was not seen.
     """
     from runbook.secrets import redact, redact_data
     from runbook.services.overview.status import ClusterStatus
@@ -43,7 +48,7 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     loaded = Site.load(site)
     register_secrets(loaded)
     with telling_waits():
-        result = ClusterStatus.ask(loaded, explain=True)
+        result = ClusterStatus.ask(loaded, explain=True, without=without)
     if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
         click.echo(json.dumps(redact_data(_build_json_data(result)), indent=2))
     else:

@@ -22,14 +22,10 @@ def status(site: Site) -> SiteResult:
     """Query the cluster as `runbook status` does, and return the result for the site. Raises SecretError."""
     result = ClusterStatus.ask(site)
     ill = [part for part in result.parts if part.is_unwell]
-    reason = (
-        "; ".join(f"{part.part}: {part.summary}" for part in ill)
-        if result.parts
-        else "the site has no service to query"
-    )
     causes = tuple(f"{part.part}: {part.state}" for part in ill)
     unseen = [f"{part.part}: {part.summary}" for part in result.parts if not part.is_seen]
     limits = (*unseen, *(f"not seen: {gap}" for gap in result.not_seen))
+    reason = "; ".join([f"{part.part}: {part.summary}" for part in ill] or limits)
     return SiteResult(result.state.value, result.exit_status, reason, causes=causes, limits=limits)
 
 

@@ -18,7 +18,7 @@ from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
 
 ORDER = (
-    *(NOT_STARTED, RUNNING, *list(Outcome)[:6], "warning", "drift", LEFT_OUT),
+    *(NOT_STARTED, RUNNING, *list(Outcome)[:6], "warning", "incomplete", "drift", LEFT_OUT),
     *("problem", UNHEALTHY, "failed", "died", UNKNOWN),
 )
 """The states of sites, from the least to the most urgent."""

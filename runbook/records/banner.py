@@ -22,7 +22,13 @@ from runbook.views.marks import LITERAL
 
 TAG = "runbook-outcome"
 _LONGEST_TEXT = 8
-_ALERTS = {Outcome.FAILED: "danger", Outcome.DIED: "danger", Outcome.DRIFT: "warning", Outcome.SKIPPED: "info"}
+_ALERTS = {
+    Outcome.FAILED: "danger",
+    Outcome.DIED: "danger",
+    Outcome.DRIFT: "warning",
+    Outcome.INCOMPLETE: "warning",
+    Outcome.SKIPPED: "info",
+}
 
 
 def build_cell(

@@ -12,6 +12,7 @@ from runbook._util.wording import first
 from runbook.outcomes import Outcome
 from runbook.records import reruns
 from runbook.records.history import ChapterHistory, History, SectionHistory, last_runs
+from runbook.remote.modes import Mode
 
 NAMED = 12
 """Maximum number of sections or hosts that a line names."""
@@ -55,7 +56,8 @@ class Coverage:
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
         if any(chapter.run for chapter in history.chapters):
             coverage = replace(coverage, not_run=reruns.list_not_run(history.last_runs, history.chapters))
-        if any(is_chapter_number(number) for number in coverage.chapters):
+        has_compared_them = history.mode is Mode.VERIFY and history.format >= 9  # or has skipped steps for them
+        if not has_compared_them and any(is_chapter_number(number) for number in coverage.chapters):
             hosts = history.opened["parameters"].get("hosts", ())
             coverage = replace(coverage, read_only=[host["name"] for host in hosts if host.get("read_only")])
         if selection is None:  # before format 4, a record names only the chapters that ran

@@ -45,6 +45,8 @@ class DriftBar(NamedTuple):
             return self.row.outcome
         if self.row.drift:
             return Outcome.DRIFT
+        if self.row.outcome == Outcome.INCOMPLETE:
+            return Outcome.INCOMPLETE
         return Outcome.OK
 
 

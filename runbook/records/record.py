@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from runbook.site import Site
 
 VARIABLE = RECORD_VARIABLE
-FORMAT = 8
+FORMAT = 9
 """Format of new records; to be increased when the same journal leads to a different `record.json`."""
 RECORD, SEAL, REPORT = "record.json", "record.sha256", "report.html"
 LAST = 4096

@@ -17,13 +17,6 @@ from runbook.remote.modes import Verdict
 
 WORDS: Mapping[int, Mapping[str, str]] = {
     1: {NO_END: "it ended without its end being told", "not_evaluated": "not_tried", "evaluated": "tried"},
-    2: {},
-    3: {},
-    4: {},
-    5: {},
-    6: {},
-    7: {},
-    8: {},
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 
@@ -39,7 +32,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
     `text` is the content of the journal, `hashes` the SHA-256 of every file except `record.json` and its seal, by name,
     and `previous` the name and hash of the record that was closed before this one.
     """
-    words = WORDS[history.format]
+    words = WORDS.get(history.format, {})
     opened, sources = history.opened, history.inputs["sources"]
     last = text.rsplit(b"\n", 2)[-2]
     resumed = len(history.attempts) > 1
@@ -108,7 +101,7 @@ def _describe_run(chapter: ChapterHistory, history: History, hashes: Mapping[str
 def _describe_chapter(chapter: ChapterHistory, history: History, hashes: Mapping[str, str]) -> dict[str, Any]:
     """Return a chapter's entry in `record.json`, with the fields and the wording of the record's format."""
     form = history.format
-    words = WORDS[form]
+    words = WORDS.get(form, {})
     resumed = len(history.attempts) > 1
     return {
         "number": chapter.number,

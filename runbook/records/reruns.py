@@ -14,7 +14,7 @@ from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.remote.modes import Mode
 
-_UNSETTLED = (Outcome.WOULD_CHANGE, Outcome.DRIFT, Outcome.FAILED, Outcome.DIED)
+_UNSETTLED = (Outcome.WOULD_CHANGE, Outcome.INCOMPLETE, Outcome.DRIFT, Outcome.FAILED, Outcome.DIED)
 
 
 class Run(Protocol):

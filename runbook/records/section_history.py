@@ -128,6 +128,13 @@ class SectionHistory:
         return ", ".join(f"{plural(count, noun)} {word}" for count, noun, word in counts if count)
 
     @property
+    def gaps(self) -> list[Entry]:
+        """The steps and checks that it should have examined, and did not. After a refusal, the operator chose that."""
+        if any(map(outcomes.is_omitted, self.gates)):
+            return []
+        return [event for event in (*self.steps, *self.checks) if outcomes.is_gap(event, self.mode)]
+
+    @property
     def reasons(self) -> list[str]:
         """Why the section left out steps and checks, each reason once."""
         reasons = [step.get("summary", "") for step in self.steps if outcomes.is_omitted(step)]

@@ -64,7 +64,8 @@ class CheckOutcome:
     applies: False if the claim was not tried because there is nothing to check (`not_applicable`).
     blocks: True if no apply can make the claim hold, so that it fails a plan too.
     left_to_chapter: True if an apply of the chapter removes this obstacle itself, by earlier steps or at a gate.
-    routine: True if no such run tries the claim, so that the terminal need not give the reason.
+    routine: True if the run is not expected to try the claim, as with a test that runs on request. The terminal then
+        omits the reason.
     blamed: the names of the hosts whose trouble is the whole cause of the failure. If all of them are dead, a verify
         does not wait, and the summary lists the check under them. Leave it empty if any part of the failure lies
         elsewhere, as with a lost quorum.
@@ -87,7 +88,7 @@ class CheckOutcome:
 
     @classmethod
     def not_evaluated(cls, text: str, *, routine: bool = False) -> CheckOutcome:
-        """Return the outcome of a claim that was not tried, such as an active one while `Chapter.may_act` is False."""
+        """Return the outcome of a claim that was not tried. That makes the run `incomplete`, unless it is `routine`."""
         return cls(False, text, final=True, evaluated=False, allowed=False, routine=routine)
 
     @classmethod

@@ -47,6 +47,9 @@ class Verdict(StrEnum):
     NOT_EVALUATED = "not evaluated"
 
 
+NOT_SELECTED = "not selected"
+"""Why steps and checks of hosts outside the selection are left out. Journals store it, so it must not change."""
+
 DOES_NOT_APPLY = "does not apply"
 """Shown in place of `not evaluated` if there was nothing to check, such as on a site without the service."""
 

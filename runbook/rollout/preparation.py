@@ -77,7 +77,7 @@ def prepare(request: RolloutRequest) -> Preparation:
     parameters, a secret that cannot be resolved, and files or routes that changed since the reviewed plan.
     """
     site = Site.load(request.site_file)
-    request.scope.validate(site)
+    request.scope.validate(site, request.mode)
     own.use(own.beside(request.notebooks))
     choice = _choose_notebooks(request, site)
     _validate_request(request, site, choice)

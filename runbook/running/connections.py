@@ -10,20 +10,26 @@ from runbook.remote.engine.targets import Targets
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.rollout.kernels import stopping
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.running.protocol import Runnable
+from runbook.running.read_only import find_incomparable
 from runbook.site import Site
 
 
 def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, supervisor: Supervisor | None) -> Hosts:
     """Return the hosts of `site` for a chapter's steps. Each is connected when it is first used."""
     hosts = Hosts.of(site, mode=chapter.mode, yes=chapter.yes)
+    read_only, incomparable = hosts.targets.read_only, {}
+    if read_only and chapter.mode is Mode.VERIFY and not chapter.is_operation:
+        incomparable = find_incomparable(hosts)
+        read_only = frozenset(incomparable)
     return replace(
         hosts,
         record=chapter.directory.name,
         approval=_build_approval(chapter, hosts, terms, supervisor),
-        targets=replace(targets, read_only=hosts.targets.read_only),
+        targets=replace(targets, read_only=read_only, incomparable=incomparable),
         refuses_read_only=chapter.is_operation,  # an operation must not do a part of its work
         choices=chapter.choices,
         rolls_back=terms.rolls_back,

@@ -15,6 +15,8 @@ from runbook.rollout.resuming.scope import Scope
 from runbook.running.protocol import Runnable
 
 REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
+FOLLOW_HINTS = "follow the hints of the findings"
+CLOSE_GAPS = "supply what is missing, or leave it out with --hosts or --chapters"
 
 
 def summarize(
@@ -35,7 +37,8 @@ def summarize(
     replaced = (section for section in started if id(section) not in counted)
     notable_reruns = [section for section in replaced if section.has_changed or section.outcome.is_failure]
     changed = [Outcome.CHANGED for section in notable_reruns if section.has_changed]
-    outcome = outcomes.of_chapter((initial, *changed, *(section.outcome for section in sections)))
+    gaps = [Outcome.INCOMPLETE for section in sections if section.gaps]
+    outcome = outcomes.of_chapter((initial, *changed, *gaps, *(section.outcome for section in sections)))
     history = ChapterHistory(chapter.number, chapter.title, chapter.mode, outcome, sections=sections, not_run=not_run)
     if undone and not outcome.is_failure:
         history.outcome = Outcome.FAILED
@@ -43,7 +46,8 @@ def summarize(
         if not_run:  # the restart may be among them
             history.reason += ", and then the cells that did not run"
     summary = Summary(history, chapter.directory, scope.selection(), earlier=notable_reruns)
-    if chapter.is_operation or scope.span is not None:  # a rollout names the read-only hosts once, at its end
+    is_in_rollout = scope.span is not None  # that names the read-only hosts once, at its end
+    if chapter.is_operation or chapter.mode is Mode.VERIFY or is_in_rollout:
         return summary
     return replace(summary, read_only=[host.name for host in chapter.site.hosts if host.read_only])
 
@@ -52,13 +56,16 @@ def find_error(chapter: Runnable, summary: Summary) -> ChapterFailed | DriftFoun
     """Return the error with the failures and the differences of all sections; None if the chapter has passed."""
     history = summary.chapter
     hosts = [host.name for host in chapter.site.hosts]
-    differences = history.differences(hosts) if chapter.mode is Mode.VERIFY else []
+    differences = history.differences(hosts) if chapter.mode is Mode.VERIFY or history.outcome is Outcome.DRIFT else []
     heading = f"{chapter.number} {chapter.title}: {history.outcome}"
     message = "\n".join([heading, *history.failures(hosts), *differences])
     if history.outcome.is_failure:
         return ChapterFailed(message, RERUN, result=summary)
     if history.outcome is Outcome.DRIFT:
-        return DriftFound(message, REMOVE_DRIFT, result=summary)
+        return DriftFound(message, FOLLOW_HINTS if chapter.is_operation else REMOVE_DRIFT, result=summary)
+    if history.outcome is Outcome.INCOMPLETE:
+        gaps = outcomes.describe_all((gap for section in history.sections for gap in section.gaps), hosts)
+        return ChapterFailed("\n".join([heading, *gaps]), CLOSE_GAPS, result=summary)
     return None
 
 

@@ -27,13 +27,12 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.diff import masked_diff
 from runbook.remote.engine.change import Change
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.executions.recording import StepRequests
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
 from runbook.remote.gates.request import GateRequest, diff_hashes
 from runbook.remote.gates.rounds import cleared
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import NOT_SELECTED, Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.rollout.resuming.scope import Scope
 

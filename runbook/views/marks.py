@@ -50,6 +50,7 @@ MARKS: Mapping[str, Mark] = {
     "changed": Mark("●", Tone.WARNING),
     "would change": Mark("○", Tone.WARNING),
     "kept": Mark("≠", Tone.WARNING),
+    "incomplete": Mark("?", Tone.WARNING),
     "drift": Mark("≠", Tone.WARNING),
     "failed": Mark("✗", Tone.BAD),
     "died": Mark("✗", Tone.BAD),

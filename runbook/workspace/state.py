@@ -87,6 +87,7 @@ class WorkspaceState:
                     NOT_RUN: "Run its cells from top to bottom. On a running cluster, open only the chapter you need.",
                     NOT_FINISHED: "Run its remaining cells. The last one records the outcome.",
                     Outcome.SKIPPED: "No section did anything. Run its cells from top to bottom.",
+                    Outcome.INCOMPLETE: "Supply what its last cell names as not examined, then run it again.",
                     Outcome.DRIFT: "Review the differences. To remove them, run the chapter in mode apply.",
                 }.get(chapter.status, "Fix the errors that the notebook shows, then run it again.")
         if mode is Mode.PLAN:

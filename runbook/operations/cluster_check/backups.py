@@ -40,7 +40,7 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
     if not limits.backups:
         hint = "name their directory as `backups.store` in the parameters, or with -p backups=DIR"
         yield Finding(
-            "", "backups were not examined", "no directory is named", hint, Severity.UNKNOWN, id="backup.not-examined"
+            "", "backups were not examined", "no directory is named", hint, Severity.WARNING, id="backup.not-examined"
         )
         return
     try:

@@ -36,7 +36,6 @@ from runbook.operations.cluster_check.measured import measured
 from runbook.operations.cluster_check.verdict import verdict
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
-from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.views.headroom import Gauge, Headroom
 
@@ -62,8 +61,8 @@ class ClusterCheck(Operation):
     def findings(self) -> Findings:
         """Run all rules of the catalogue, and return the roots of what is broken, then what will fail soon.
 
-        The measured numbers and the findings are stored in the record, for the next check. Raises DriftFound in verify
-        mode if there is any finding but a note or an accepted warning.
+        The measured numbers and the findings are stored in the record, for the next check. Raises DriftFound if
+        there is any finding but a note or an accepted warning.
         """
         for problem in find_unknown_ids(self.site):
             emit_note(Note.warning(f"{problem.place}: {problem.field}: {problem.message}; {problem.hint}"))
@@ -89,7 +88,7 @@ class ClusterCheck(Operation):
     def access(self) -> Findings:
         """Return the services that have no authentication, with what that allows.
 
-        Raises DriftFound in verify mode only if the parameters describe such a service as protected.
+        Raises DriftFound only if the parameters describe such a service as protected.
         """
         findings = access.findings(self.site)
         doubts = [finding for finding in findings if finding.severity is Severity.UNKNOWN]
@@ -107,14 +106,14 @@ class ClusterCheck(Operation):
     def backups(self) -> Findings:
         """Return how recent the last backup and the last proved restore are, and which hosts could be rebuilt.
 
-        Raises DriftFound in verify mode if the directory of the backups is named, and one of these is not in order.
+        Raises DriftFound if one of these is not in order, or no directory of backups is named.
         """
         findings = list(backups.findings(self.hosts(), self.arguments, datetime.now(UTC)))
         doubts = [finding for finding in findings if finding.severity in (Severity.UNKNOWN, Severity.PROBLEM)]
         reading = SectionReading(
             [for_site(finding, self.site) for finding in findings],
-            counts=lambda finding: finding.severity.is_alarming and bool(self.arguments.backups),
-            is_unseen=lambda _, subject: may_hide(doubts, subject),
+            counts=lambda finding: finding.severity.is_alarming,
+            is_unseen=lambda _, subject: not self.arguments.backups or may_hide(doubts, subject),
         )
         return self._record_verdict(
             "backups", self._compare_with_last_check("backups", f"{self.site.name}, backups", reading)
@@ -134,7 +133,7 @@ class ClusterCheck(Operation):
     def _record_verdict(self, topic: str, result: ComparedFindings) -> ComparedFindings:
         """Add `result` to `_examined`, record the verdict so far (later sections may fail), and return `result`.
 
-        Raises DriftFound in verify mode if one of its findings raises the alarm.
+        Raises DriftFound if one of its findings raises the alarm.
         """
         self._examined = {**self._examined, topic: result}
         left_out = [name for name in ("health", "authentication", "backups") if name not in self._examined]
@@ -143,7 +142,7 @@ class ClusterCheck(Operation):
         accepted = [finding for finding in known if finding.news is News.ACCEPTED]
         Conclusion(verdict(self.site.name, self._troubles, counted, left_out, accepted), covers_changes=True).record()
         alarms = [finding for finding in result.items if finding.raises_alarm]
-        if alarms and self.mode is Mode.VERIFY:
+        if alarms:
             raise DriftFound("\n".join(finding.summary for finding in alarms), alarms[0].hint, result=result)
         return result
 

@@ -114,7 +114,7 @@ class FailoverDrill(Operation):
             if healthy.holds and self.mode is Mode.PLAN:
                 self._get_approved_scenario()
                 foresee_canary(self.site, self.mode)
-            self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
+            self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault", routine=True))
             return healthy
         scenario = self._get_approved_scenario()
         observer = Observer(self.site, Instances.ask(self.site).aliases)

@@ -47,6 +47,7 @@ def removal(leader: MesosMaster, host: HostParameters, before: Removals, patienc
     if is_new:
         return CheckOutcome.not_evaluated(
             f"the removal of the slave of {host.name} was not rehearsed: a new leader waits {duration(patience)} for "
-            "it (slave_reregister_timeout), and after a real loss its tasks are missing for so long"
+            "it (slave_reregister_timeout), and after a real loss its tasks are missing for so long",
+            routine=True,
         )
     return CheckOutcome(False, f"the leader does not list the slave of {host.name}, but has not removed it yet")

@@ -166,7 +166,7 @@ class MoveRegistry(Operation):
         if not self.arguments.retire:
             summary = "left as it is; to stop it, run this again with retire=true"
             summary = "its host is lost" if self._lost.had_registry else summary
-            StepResult(self._former.members[0].name, "former registry", Status.SKIPPED, summary).record()
+            StepResult(self._former.members[0].name, "former registry", Status.SKIPPED, summary, routine=True).record()
             return self.changes()
         self._require_copy()
         if not self._lost.had_registry:

@@ -11,8 +11,7 @@ from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage, named
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.journal import Entry
-from runbook.remote.engine.targets import NOT_SELECTED
-from runbook.remote.modes import Mode, Verdict
+from runbook.remote.modes import NOT_SELECTED, Mode, Verdict
 from runbook.views.lines import Line
 
 
@@ -88,14 +87,9 @@ def _group_evidence_by_problem(record: ShownRecord, evidence: str) -> str:
     return "; ".join(f"{record.hosts(names)}: {problem}" for problem, names in hosts.items())
 
 
-def _is_routine(event: Entry) -> bool:
-    """Return whether a step or check is left out in every such run, or has nothing to check."""
-    return bool(event.get("routine")) or not event.get("applies", True)
-
-
 def _needs_no_reason(event: Entry) -> bool:
     """Return whether an omission is routine, or follows from `--hosts`, which the scope names."""
-    return _is_routine(event) or NOT_SELECTED in (event.get("summary"), event.get("evidence"))
+    return outcomes.is_routine(event) or NOT_SELECTED in (event.get("summary"), event.get("evidence"))
 
 
 def _drop_routine_events(chapter: ChapterHistory) -> ChapterHistory:
@@ -112,6 +106,6 @@ def _list_sections_with_routine_gaps(record: ShownRecord) -> list[str]:
     """Return one text per chapter with the titles of its sections that routinely leave out a step or check."""
     titles: dict[str, list[str]] = {}
     for chapter, section in record.sections:
-        if any(map(_is_routine, (*section.steps, *section.checks))):
+        if any(map(outcomes.is_routine, (*section.steps, *section.checks))):
             titles.setdefault(chapter.title, []).append(f'"{section.title}"')
     return [f"{', '.join(dict.fromkeys(quoted))} in {chapter}" for chapter, quoted in titles.items()]

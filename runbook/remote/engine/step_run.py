@@ -197,6 +197,8 @@ class StepRun:
             result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
             if self.pending is not None and not result.uncertain:
                 self._record_planned_script(result.host, self.pending)
+        if result.status is Status.SKIPPED and self.change is not None and not self.change.is_evaluated:
+            result = replace(result, routine=True)  # the host has nothing with which to compare it
         if result.status is Status.OK and self.reading is not None:
             result = replace(result, values=self.step.list_values(self.reading))
         if self.output and self.attempted:

@@ -7,11 +7,9 @@ StartAutomationExecution).
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
 
-NOT_SELECTED = "not selected"
-"""Why steps of hosts outside the selection are skipped."""
 READ_ONLY_HINT = "make the change by other means; or, if the runbook may change that host, remove its `read_only`"
 
 
@@ -46,16 +44,22 @@ class Targets:
     max_errors: how many hosts may fail in a call; after one more, no further change starts. None for no limit.
     max_concurrency: how many hosts are changed at the same time; None for the default.
     read_only: the names of the hosts that the parameters keep from being changed, whatever is selected.
+    incomparable: in a `verify`, why each of those is not compared. It takes the other read-only hosts as any host.
     """
 
     selected: frozenset[str] | None = None
     max_errors: Limit | None = None
     max_concurrency: Limit | None = None
     read_only: frozenset[str] = frozenset()
+    incomparable: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def include(self, host: str) -> bool:
         """Return whether the host with this name may be changed."""
-        return host not in self.read_only and (self.selected is None or host in self.selected)
+        return host not in self.read_only and self.select(host)
+
+    def select(self, host: str) -> bool:
+        """Return whether the selection has the host with this name."""
+        return self.selected is None or host in self.selected
 
     def workers(self, hosts: int) -> int | None:
         """Return how many of the selected `hosts` of a call are changed at the same time, at least 1; None: default."""

@@ -17,6 +17,7 @@ from runbook._util.decoding import from_json
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.outcomes import Outcome
 from runbook.remote.engine.targets import READ_ONLY_HINT, Limit, Targets
+from runbook.remote.modes import Mode
 from runbook.rollout.resuming.interval import Span, parts, select
 from runbook.site import Role, Site
 
@@ -141,13 +142,14 @@ class Scope:
             Limit.parse(self.max_concurrency) if self.max_concurrency else None,
         )
 
-    def validate(self, site: Site) -> None:
-        """Raise ParameterError if the site lacks a selected host, or has it as `read_only`."""
+    def validate(self, site: Site, mode: Mode) -> None:
+        """Raise ParameterError if the site lacks a selected host, or, except in `verify`, has it as `read_only`."""
         names = [host.name for host in site.hosts]
         if missing := [name for name in self.hosts if name not in names]:
             message = f"the site has no host {', '.join(missing)}"
             raise ParameterError([_build_option_problem("hosts", message, f"its hosts are {', '.join(names)}")])
-        if read_only := [name for name in self.hosts if site.host(name).read_only]:
+        read_only = [name for name in self.hosts if site.host(name).read_only]
+        if read_only and mode is not Mode.VERIFY:
             message = f"`read_only` is set for {', '.join(read_only)} in the parameters"
             raise ParameterError([_build_option_problem("hosts", message, READ_ONLY_HINT)])
 

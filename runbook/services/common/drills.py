@@ -21,9 +21,9 @@ from runbook.facts import Unknown
 from runbook.facts.files import text_of
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckResult
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.hosts import Hosts, Output
+from runbook.remote.modes import NOT_SELECTED
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.site import Site

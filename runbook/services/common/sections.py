@@ -9,9 +9,8 @@ import pandas as pd
 from runbook._util.wording import first
 from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import NOT_SELECTED, Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.views.tables import Table
 
@@ -59,7 +58,7 @@ def check_selected(
     """Check a claim such as `offers its resources` for every `role`, such as `slave`, within `selected_for`."""
     selected, name = selected_for(f"the {role} {claim}", hosts), f"every {role} {claim}"
     if not selected:
-        return check(name, lambda: CheckOutcome.not_evaluated(f"no {role} is selected"), mode=hosts.mode)
+        return check(name, lambda: CheckOutcome.not_evaluated(f"no {role} is selected", routine=True), mode=hosts.mode)
     if len(selected) < len(hosts):
         name = f"the {role} {claim} on {first([host.name for host in selected], 20)}"
     return check(name, lambda: probe(selected), mode=hosts.mode, deadline=deadline)

@@ -355,7 +355,7 @@ class MarathonChapter(ChapterWithApps):
             return self._prove(f"Marathon scales an app to {instances}", lambda: self._temporary_app.start(instances))
         if self.mode is Mode.APPLY and isinstance(name, _Demonstration) and self._has_own_hello():
             reason = "Marathon's app with this id is not the runbook's example: pass its name to scale it"
-            return skipped(self.mode, ScaledApp.service, f"instances of {app_id(name)}", reason)
+            return skipped(self.mode, ScaledApp.service, f"instances of {app_id(name)}", reason, routine=True)
         return self._run_app_step(ScaledApp(self.site, name, instances, gated=True))
 
     @section(_number_app_section("distribution"), "How it is spread over the hosts")

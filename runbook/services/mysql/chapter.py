@@ -14,9 +14,8 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, 
 from runbook.findings import Findings
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.remote.modes import NOT_SELECTED, Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.routes import route_note
 from runbook.services.common.drills import why_off

@@ -45,7 +45,7 @@ class PartStatus:
 
     `unknown`: whether it works depends on members that could not be asked; `summary` has the cause.
     `members`: the state of each host or app, by name. What a service wrote is masked in `summary`.
-    `is_seen`: False if this machine lacks an optional access, such as a password. The part then counts for nothing.
+    `is_seen`: False if this machine lacks an access, such as a password. That is no sign of a trouble.
     """
 
     part: str
@@ -56,7 +56,7 @@ class PartStatus:
 
     @property
     def is_unwell(self) -> bool:
-        """Whether the part keeps the cluster from being `ok`."""
+        """Whether the part was seen to have a trouble."""
         return self.is_seen and self.state is not Severity.OK
 
     @property

@@ -14,7 +14,7 @@ that member. A host is `host.unreachable` only if none of its daemons answers, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -55,7 +55,7 @@ _ASKS: Mapping[Role, Ask] = {
 class ClusterStatus:
     """The parts of a cluster that its parameters describe.
 
-    not_seen: what could not be read on the hosts, each with its reason. That does not affect `state`.
+    not_seen: what could not be read on the hosts, each with its reason.
     diagnosis, comparisons: the causes of a trouble, and the differences from the parameters, if these were sought.
     no_host_read: reading failed on every host on which it was tried.
     applying: who is running an apply, and since when; empty if no one is known to.
@@ -70,16 +70,24 @@ class ClusterStatus:
     applying: str = ""
 
     @classmethod
-    def ask(cls, site: Site, *, explain: bool = False, compare: bool = True, is_awaited: bool = False) -> ClusterStatus:
+    def ask(
+        cls,
+        site: Site,
+        *,
+        explain: bool = False,
+        compare: bool = True,
+        is_awaited: bool = False,
+        without: Collection[str] = (),
+    ) -> ClusterStatus:
         """Ask all services and read the hosts, at once. What does not answer is reported; raises SecretError.
 
         With `explain`, a part that is not well starts the search for causes, which gives `diagnosis`, and with
         `compare` also `comparisons`. An operator waits for that, so a daemon counts as silent after `PATIENCE` seconds.
-        `is_awaited` sets that limit without the search.
+        `is_awaited` sets that limit without the search. `without` may name `mysql` and `hosts`, which then get no row.
         """
         patience = PATIENCE if explain or is_awaited else None
         with time_limits.hurried(), ClusterReading(site, patience=patience) as cluster:
-            status = _read_status(cluster, explain=explain)
+            status = _read_status(cluster, without, explain=explain)
             if not explain or _are_healthy(status.parts):
                 return status
             diagnosis = _find_causes_once(cluster)
@@ -92,8 +100,10 @@ class ClusterStatus:
 
     @property
     def state(self) -> Severity:
-        """The worst state of any part; unknown if the site has none that could be asked."""
-        states = {part.state for part in self.parts if part.is_seen} or {Severity.UNKNOWN}
+        """The worst state of any part; at best unknown if something was not seen."""
+        states = {part.state for part in self.parts}
+        if self.not_seen or not states:
+            states.add(Severity.UNKNOWN)
         worst = (state for state in (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING) if state in states)
         return next(worst, Severity.OK)
 
@@ -103,7 +113,7 @@ class ClusterStatus:
         return {Severity.OK: 0, Severity.WARNING: 3}.get(self.state, 1)
 
 
-def _read_status(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
+def _read_status(cluster: ClusterReading, without: Collection[str], *, explain: bool) -> ClusterStatus:
     """Ask the services and read the hosts concurrently, and return the rows.
 
     With `explain`, the first unhealthy row starts the search for causes, whose result `cluster` caches.
@@ -125,11 +135,13 @@ def _read_status(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
             _find_causes_once(cluster)  # begins while other parts still wait for a silent host
         return parts
 
+    if "mysql" not in without:
+        asks.append(ask_mysql)
     with ThreadPoolExecutor(1, thread_name_prefix="vitals") as pool:
-        reading = pool.submit(Vitals.ask, cluster)
-        answers = run_concurrently(parts_of, [*asks, ask_mysql])
+        reading = None if "hosts" in without else pool.submit(Vitals.ask, cluster)
+        answers = run_concurrently(parts_of, asks)
         rows = [part for parts in answers for part in parts]
-        vitals = reading.result()
+        vitals = reading.result() if reading else Vitals({}, (), ())
     holder = find_running_apply(site, map(cluster.host, vitals.read))
     parts = vitals.added_to(rows, holder.record if holder else None)
     no_host_read = bool(vitals.failed) and not vitals.read

@@ -36,7 +36,7 @@ class Vitals:
     """What the vital rules found: the `faults` by row, the hosts that were `read`, and why something was `not_seen`.
 
     `unfinished` describes the damaged state files of these hosts, and `open_changes` has the content of the others.
-    `failed` names the hosts that could not be read.
+    `failed` names the hosts that could not be read. `workers` counts those of a large cluster that are not read.
     """
 
     faults: Mapping[str, Sequence[Finding]]
@@ -45,6 +45,7 @@ class Vitals:
     unfinished: Sequence[str] = ()
     failed: Sequence[str] = ()
     open_changes: Sequence[OpenChanges] = ()
+    workers: int = 0
 
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
@@ -57,8 +58,6 @@ class Vitals:
         if failures:
             reason = next(iter(failures.values()))
             not_seen.append(f"disks, kernel and Docker of {first(list(failures), NAMED)}: {reason}")
-        if unread := len(cluster.site.hosts) - len(names):
-            not_seen.append(f"{plural(unread, 'host')} that only run tasks; the daily check reads them")
         faults: Mapping[str, Sequence[Finding]] = {}
         if suspects:
             from runbook.services.overview.vital_rules import examine  # its imports take as long as a healthy `status`
@@ -74,7 +73,7 @@ class Vitals:
                 not_seen.append(f"unfinished changes of {name}: {mask(error.cause)}")
             except RunbookError as error:
                 damaged.append(f"{name}: {mask(error.message)}")
-        return cls(faults, read, not_seen, damaged, list(failures), open_changes)
+        return cls(faults, read, not_seen, damaged, list(failures), open_changes, len(cluster.site.hosts) - len(names))
 
     def added_to(self, parts: Sequence[PartStatus], running: str | None = None) -> tuple[PartStatus, ...]:
         """Return the rows of the services with their faults, and one for the hosts if any was read.
@@ -93,10 +92,12 @@ class Vitals:
         return tuple(map(self._add_faults, parts))
 
     def _build_hosts_row(self) -> PartStatus:
-        """Return the row of the hosts. If one was not read, it is unknown, which does not change the exit status."""
+        """Return the row of the hosts. If one was not read, it is unknown."""
         troubled = {finding.subject for finding in self.faults.get(HOSTS, ())}
         members = {name: "troubled" if name in troubled else "running" for name in self.read}
         summary = f"{len(self.read)} read over SSH"
+        if self.workers:
+            summary += f"; the daily check reads the {plural(self.workers, 'host')} that only run tasks"
         if not self.failed:
             return PartStatus(HOSTS, Severity.OK, summary, members)
         summary += f"; not read: {first(list(self.failed), NAMED)}"

@@ -26,10 +26,9 @@ from runbook.facts.images import InspectedImage
 from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.limit import ProposedChange
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import NOT_SELECTED, Mode, Status
 from runbook.remote.probes import values
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.heartbeat import BEATING
@@ -229,7 +228,7 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
             *(host.name for host in hosts.having("registry"))
         )
     if settings.directory is None:
-        return CheckOutcome.not_evaluated(settings.problem)
+        return CheckOutcome.not_evaluated(settings.problem, routine=True)
     storage = f"{settings.directory}/{LAYOUT}"
     digests = list(dict.fromkeys((manifest.digest, *(blob.digest for blob in manifest.blobs if not blob.urls))))
     script = BEATING + _ON_DISK.format(
@@ -466,7 +465,9 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     with Registry.of(hosts.site) as registry:
         smallest = smallest_image(registry)
         if smallest is None and any(registry.tags(name, missing_ok=True) for name in registry.repositories()):
-            return CheckOutcome.not_evaluated("the first tag of each repository is an index, or no Linux image")
+            return CheckOutcome.not_evaluated(
+                "the first tag of each repository is an index, or no Linux image", routine=True
+            )
     if smallest is None:
         return CheckOutcome.not_applicable("the registry has no image to pull")
     manifest, tag = smallest

@@ -11,8 +11,8 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import NOT_SELECTED
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.port_forward import forward_command, local_port
 from runbook.remote.ssh.routes import route_note, through_ssh

@@ -234,7 +234,7 @@ class ZooKeeper(Chapter):
             return self.check(WORKS, lambda: CheckOutcome.not_applicable(before["problem"]))
         if self.mode is Mode.APPLY and before.get("problem"):
             text = f"it did not work before the restart either: {before['problem']}"
-            return self.check(WORKS, lambda: CheckOutcome.not_evaluated(text))
+            return self.check(WORKS, lambda: CheckOutcome.not_evaluated(text, routine=True))
         if self._restarted:
             foresee_canary(self.site, self.mode)
         return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))

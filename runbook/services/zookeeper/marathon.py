@@ -75,7 +75,9 @@ def without_restart(site: Site) -> CheckResult:
     outcome = before_restart(site)
     if outcome.holds or not outcome.applies:
         return check(REGISTERED, lambda: outcome)
-    return check(WORKS, lambda: CheckOutcome.not_evaluated(f"this run restarted no member; {outcome.text}"))
+    return check(
+        WORKS, lambda: CheckOutcome.not_evaluated(f"this run restarted no member; {outcome.text}", routine=True)
+    )
 
 
 @dataclass(frozen=True)
@@ -183,7 +185,9 @@ class MarathonProbe:
         if self._canary is None:
             app = self._define_canary(instances=1)
             if not slaves_of(self.site).place(app).hosts(True):
-                return CheckOutcome.not_evaluated(f"{text}; offers were not tested: no slave has room for a task")
+                return CheckOutcome.not_evaluated(
+                    f"{text}; offers were not tested: no slave has room for a task", routine=True
+                )
             self._canary = marathon.put(app, force=True)
         tasks = [task for task in marathon.tasks(CANARY) if "version" in task]  # 1.8 lists ended ones without it
         if any(task["version"] >= self._canary.version for task in tasks):

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from runbook.causes.diagnosis import Diagnosis
-from runbook.errors import BackupError, ParameterError
+from runbook.errors import BackupError, DriftFound, ParameterError
 from runbook.findings import Finding, Severity
 from runbook.operations.backup import loss_findings
 from runbook.operations.cluster_check import chapter, ids
+from runbook.operations.cluster_check.backups import findings as find_in_backups
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
 from tests.support.running.nightly_check import NightlyCheck
@@ -35,6 +36,7 @@ def check(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> NightlyCh
     (working_directory / "site.yml").write_text(SITE)
     monkeypatch.setattr(chapter, "measured", lambda _: {"time": 0, "hosts": {}})
     monkeypatch.setattr(chapter.access, "findings", lambda _: [])
+    monkeypatch.setattr(chapter.backups, "findings", lambda *_: [])
     monkeypatch.setattr(chapter.ClusterCheck, "_record_docker_versions", lambda *_: None)
     return NightlyCheck(working_directory / "site.yml", monkeypatch)
 
@@ -54,7 +56,7 @@ def test_new_worse_still_there_and_gone(night, check) -> None:
     assert night(LOGS).startswith("⚠ new: node1: logs grow [host.logs-grow]\n  2 GB a day\n  hint: rotate them\n")
     known = night(replace(LOGS, evidence="2500 MB a day", measure=2.5), BOOT)
     assert known.startswith("⚠ new: node1: rebooted")
-    assert "⚠ for a day: node1: logs grow [host.logs-grow]\n? for a day" in known
+    assert "⚠ for a day: node1: logs grow [host.logs-grow]\n" in known
     assert check.mail["Subject"] == "runbook: test: drift: new: node1: rebooted: up since 04:00"
     assert "⚠ worse: node1: logs grow" in night(replace(LOGS, measure=3.1))  # slow growth adds up
     assert "✗ worse: node1: logs grow" in night(replace(LOGS, severity=Severity.PROBLEM))
@@ -91,7 +93,7 @@ def test_an_alarm_is_never_cut_for_what_raises_none(night, check, monkeypatch) -
     monkeypatch.setattr(chapter.access, "findings", lambda _: [OPEN])
     text = night(*(replace(LOGS, cause=f"risk {number}", hint=f"repair {number}") for number in range(20)))
     assert all(f"hint: repair {number}\n" in text for number in range(20))
-    assert "⚠ new: open [authentication.zookeeper-open]\n?" in text
+    assert "⚠ new: open [authentication.zookeeper-open]\n" in text
 
 
 @pytest.mark.parametrize("before", ["", "accepted_warnings:\n", ENTRY.replace("node1", "other")])
@@ -101,7 +103,7 @@ def test_the_printed_entry_accepts_a_warning_until_it_is_worse(night, check, bef
     check.paste(night(*both))
     text = night(*both)
     assert "accepted: host.logs-grow (node1, no)" in text
-    assert "Cluster test works: 1 not examined, 1 accepted warning." in text
+    assert "Cluster test works: 1 accepted warning." in text
     assert check.mail is None
     worse = replace(LOGS, measure=3.0)
     text = night(worse)
@@ -109,6 +111,25 @@ def test_the_printed_entry_accepts_a_warning_until_it_is_worse(night, check, bef
     assert check.mail is not None
     check.paste(text)
     night(worse)
+    assert check.mail is None
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply", "verify"])
+def test_a_finding_decides_the_outcome_in_every_mode(check, monkeypatch, mode) -> None:
+    monkeypatch.setattr(chapter, "check_everything", lambda _: Diagnosis(risks=(LOGS,)))
+    opened = chapter.ClusterCheck.open(check.file, mode=mode)
+    opened.findings()
+    with pytest.raises(DriftFound, match="logs grow"):
+        opened.finish()
+
+
+def test_a_site_without_backups_alarms_until_that_is_accepted(night, check, monkeypatch) -> None:
+    monkeypatch.setattr(chapter.backups, "findings", find_in_backups)
+    text = night()
+    assert "backup.not-examined" in text
+    assert check.mail is not None
+    check.paste(text)
+    night()
     assert check.mail is None
 
 

@@ -209,7 +209,7 @@ def test_nothing_to_ask_is_not_well() -> None:
 
 def test_the_name_of_an_app_does_not_mask_its_state(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     part = apps_status([{"id": "/api-token", "instances": 1, "tasksRunning": 0}])
-    monkeypatch.setattr(ClusterStatus, "ask", lambda site, explain: ClusterStatus(site.name, (part,)))
+    monkeypatch.setattr(ClusterStatus, "ask", lambda site, **_: ClusterStatus(site.name, (part,)))
     Path("site.yml").write_text("name: test\nhosts: [{name: node1, address: 127.0.0.1, roles: [docker]}]")
     text, data = (CliRunner().invoke(main, ["status", "site.yml", *more]).stdout for more in ([], ["--json"]))
     assert "/api-token: down" in text

@@ -68,6 +68,8 @@ def test_verification_attests_what_it_evaluated(
 
 def test_a_read_only_host_is_named_once_and_not_attested(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(globals(), "SITE", SITE.replace("[docker]", "[docker], read_only: true"))
+    assert Coverage.of(record.history_of(rollout(tmp_path, Mode.VERIFY, "ok", *COMPARED))).is_whole
+    monkeypatch.setattr(record, "FORMAT", 8)  # whose `verify` left it out
     directory = rollout(tmp_path, Mode.VERIFY, "ok", *COMPARED)
     assert Coverage.of(record.history_of(directory)).lines() == ["scope: chapter 1, without the read-only host node2"]
     assert predicate(directory)["properties"] == ["RUNBOOK_CHECK_1.1: it runs"]

@@ -9,6 +9,7 @@ import pytest
 from runbook.errors import ParameterError
 from runbook.outcomes import Outcome
 from runbook.remote.engine.targets import Limit, Targets
+from runbook.remote.modes import Mode
 from runbook.rollout.notebooks import Notebook
 from runbook.rollout.resuming import scope
 from runbook.rollout.resuming.interval import Span
@@ -86,7 +87,7 @@ def test_roles_that_chapters_also_change_are_those_of_their_steps() -> None:
 
 def test_unknown_hosts_are_refused() -> None:
     with pytest.raises(ParameterError, match=r"--hosts: the site has no host node7\n  hint: its hosts are node1"):
-        Scope(hosts=("node1", "node7")).validate(Site.load(SITE))
+        Scope(hosts=("node1", "node7")).validate(Site.load(SITE), Mode.APPLY)
 
 
 def test_scope_reaches_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from runbook.causes.diagnosis import for_site
-from runbook.errors import ParameterError, StepFailed
+from runbook.chapter import Chapter
+from runbook.errors import ChapterFailed, DriftFound, ParameterError, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.system import Platform
 from runbook.findings import Finding
+from runbook.records.summary import Summary
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -56,7 +61,36 @@ def test_operations_and_selections_that_include_it_are_refused() -> None:
     with pytest.raises(StepFailed, match="cannot drain c: `read_only`"):
         require_systemd(Hosts.of(SITE), "drain")
     with pytest.raises(ParameterError, match="`read_only` is set for c"):
-        Scope(hosts=("a", "c")).validate(SITE)
+        Scope(hosts=("a", "c")).validate(SITE, Mode.APPLY)
+
+
+class Practice(Chapter):
+    number, title = "1", "Practice"
+
+
+def verify_with(host: ModelHost, monkeypatch: pytest.MonkeyPatch) -> Summary:
+    on_models(monkeypatch, lambda name: host if name == "c" else ModelHost().mkdir("/etc"))
+    Path("test.yml").write_text(json.dumps(SITE.source.data))
+    chapter = Practice.open("test.yml", mode="verify")
+    with chapter.section("1.1", "File"):
+        chapter.hosts().apply([Absent("/etc/a")])
+    return chapter.finish()
+
+
+@pytest.mark.usefixtures("working_directory")
+def test_verify_compares_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert verify_with(ModelHost().mkdir("/etc"), monkeypatch).outcome == "ok"
+    with pytest.raises(DriftFound, match=r"c: .*/etc/a"):
+        verify_with(ModelHost().mkdir("/etc").write("/etc/a", ""), monkeypatch)
+
+
+@pytest.mark.usefixtures("working_directory")
+def test_verify_is_incomplete_unless_a_host_that_it_cannot_compare_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    silent = ModelHost(given={Platform: Unknown("no answer")})
+    with pytest.raises(ChapterFailed, match=r"incomplete\nc: .*cannot be compared: no answer"):
+        verify_with(silent, monkeypatch)
+    monkeypatch.setattr(Scope, "of_environment", lambda: Scope(hosts=("a", "b")))
+    assert verify_with(silent, monkeypatch).outcome == "ok"
 
 
 @pytest.mark.parametrize("host", ["a", "c"])

@@ -189,11 +189,12 @@ class MesosMasters(MesosChapter):
         hosts = self.hosts().only(*(host.name for host in self.site.hosts if syslog.daemons(self.site, host)))
         hosts = with_systemd("log lines reach their files", hosts)
 
-        if hosts.managed().selected():
+        hosts = hosts.only(*(host.name for host in hosts if not host.read_only))  # a `verify` includes them
+        if hosts.selected():
             syslog.TEST_LINES.foresee(self.mode)
 
         def delivered() -> CheckOutcome:
-            if not hosts.managed():
+            if not hosts:
                 return CheckOutcome.not_applicable("no host is selected")
             if self.may_act:
                 return syslog.delivered(self.site, hosts.selected())

@@ -161,8 +161,11 @@ def test_a_refused_gate_skips_the_drill_and_the_chapter_continues(opened: Opener
     assert [event["answer"] for event in opened.recorded("gate")] == ["refused"]
     assert [event["status"] for event in opened.recorded("step")] == ["skipped"]
     opened.fake.apps["/hello"]["tasks"] = []
-    assert skipped(chapter.run_crash_drill()) == "no task of the app is running"
     assert chapter.finish().outcome is Outcome.SKIPPED
+    chapter = opened("apply")
+    assert skipped(chapter.run_crash_drill()) == "no task of the app is running"
+    with pytest.raises(ChapterFailed, match=r"incomplete\n.*no task of the app is running"):
+        chapter.finish()
 
 
 def test_the_kill_is_noted_even_if_its_check_has_no_result(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -470,7 +470,8 @@ def test_verify_covers_the_apps_of_a_notebook_without_their_cell(cluster: Cluste
 def test_only_a_rollout_deploys_apps_without_their_cell(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     chapter = cluster.open("apply", {"web": app()})
     chapter.deploy_app()
-    chapter.finish()
+    with pytest.raises(ChapterFailed, match=r"incomplete\n.*no cell rolls it out"):
+        chapter.finish()
     assert (cluster.statuses, cluster.fake.apps) == ({"/web": "skipped"}, {})
     in_rollout(monkeypatch, "4")
     cluster.open("apply", {"web": app()}).finish()
@@ -518,6 +519,7 @@ def test_a_temporary_app_stands_in_for_an_own_hello(cluster: Cluster) -> None:
     assert chapter.deploy_app().holds
     assert chapter.scale_app(instances=4).holds
     assert len(chapter.show_tasks().frame) == 4
+    chapter.deploy_own_apps()
     assert chapter.finish().outcome == "ok"
     assert list(cluster.fake.apps) == ["/hello"]
     assert not [request for request in cluster.changes if "hello" in request]
@@ -586,7 +588,8 @@ def test_another_app_with_the_temporary_id_is_left_alone(cluster: Cluster) -> No
     chapter = cluster.open("apply", {})
     assert chapter.deploy_app().verdict is Verdict.NOT_EVALUATED
     chapter.deploy_own_apps()
-    chapter.finish()
+    with pytest.raises(ChapterFailed, match=r"incomplete\n.*belongs to another app"):
+        chapter.finish()
     assert cluster.changes == []
 
 

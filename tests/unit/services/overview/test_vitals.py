@@ -1,7 +1,7 @@
 """`ok` means that a service can do its job, and what `status` could not see changes no verdict."""
 
 import json
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -80,8 +80,8 @@ def with_mysql(state=None, network="BRIDGE", started="2016-08-03T07:33:00Z"):
         (ServerState((EndpointTimeout("no answer in time"),)), "unknown", "does not answer"),
         (ServerState((LoginRefused("denied (1045)"),)), "unknown", "refuses the passwords"),
         (ServerState(root_refusal=LoginRefused("denied (1045)")), "ok", "locks and read_only were not checked"),
-        (SecretError("MYSQL_PW is not set"), "ok", "not seen"),
-        (TunnelFailed("SSH is closed"), "ok", "not seen: SSH is closed"),
+        (SecretError("MYSQL_PW is not set"), "unknown", "not seen"),
+        (TunnelFailed("SSH is closed"), "unknown", "not seen: SSH is closed"),
     ],
 )
 def test_mysql_is_judged_by_a_login(state, verdict, words):
@@ -90,7 +90,9 @@ def test_mysql_is_judged_by_a_login(state, verdict, words):
     assert ClusterStatus("x", (WELL, row)).state == verdict
 
 
-@pytest.mark.parametrize(("fault", "verdict"), [(None, "ok"), (Unknown("no SSH"), "ok"), ("refused", "problem")])
+@pytest.mark.parametrize(
+    ("fault", "verdict"), [(None, "unknown"), (Unknown("no SSH"), "unknown"), ("refused", "problem")]
+)
 def test_a_closed_port_counts_only_if_a_host_of_the_cluster_meets_it_too(fault, verdict, monkeypatch):
     monkeypatch.setattr(clients, "Account", Mock())
     monkeypatch.setattr(clients, "ask", lambda *_: ServerState((EndpointUnreachable("refused"),)))
@@ -209,10 +211,15 @@ def test_a_refused_password_is_named_with_its_warning():
     assert vitals.not_seen[0].endswith("sudo refused; another try may lock the account")
 
 
-def test_the_many_workers_of_a_large_cluster_are_named_as_not_seen():
+def test_the_many_workers_of_a_large_cluster_are_left_to_the_daily_check():
     vitals = vitals_of(*[machine()] * 17)
-    assert vitals.added_to([WELL]) == (WELL,)
-    assert vitals.not_seen == ["17 hosts that only run tasks; the daily check reads them"]
+    assert (vitals.added_to([WELL]), vitals.not_seen) == ((WELL,), [])
+    row = replace(vitals, read=["node1"]).added_to([])[0]
+    assert row.summary == "1 read over SSH; the daily check reads the 17 hosts that only run tasks"
+
+
+def test_what_was_not_seen_is_never_ok():
+    assert ClusterStatus("x", (WELL,), not_seen=("disks of node1: no key",)).exit_status == 1
 
 
 @pytest.mark.parametrize(("quorum", "faults"), [("2", []), ("3", ["master.quorum-wrong"])])
