@@ -142,7 +142,7 @@ def test_the_cluster_comes_back_from_one_directory(
             marks.append(("restore", time.monotonic()))
             inside(installed, "rollout", file, "--mode", "apply", "--yes")  # activates the restored settings
             marks.append(("second rollout", time.monotonic()))
-            inside(*restore, "--mode", "verify", "--without", "database")  # chapter 6 has added a row to its own table
+            inside(*restore, "--mode", "verify")
             inside(installed, "rollout", file, "--mode", "verify")
             marks.append(("verify", time.monotonic()))
         after = contents(Site.load(file), ask, keeper)

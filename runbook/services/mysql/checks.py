@@ -269,7 +269,7 @@ def _report_failed_clients(errors: Mapping[str, RunbookError], asked: int, table
 # whether the data outlives its container
 
 DRILL = "runbook_drill"
-_TABLE = f"{DRILL}.proof"
+_TABLE = f"`{DRILL}`.`proof`"
 _CREATE = f"""\
 CREATE TABLE IF NOT EXISTS {_TABLE} (
   `record` VARCHAR(190) NOT NULL PRIMARY KEY,
@@ -289,7 +289,7 @@ class ProofRow:
 
 def write_row(session: MySqlSession, record: str, task: str) -> ProofRow:
     """Write the row of a record, or replace it, and return it as read from the server."""
-    session.rows(f"CREATE DATABASE IF NOT EXISTS {DRILL}")
+    session.rows(f"CREATE DATABASE IF NOT EXISTS `{DRILL}`")
     session.rows(_CREATE)
     session.rows(f"REPLACE INTO {_TABLE} (`record`, `written`, `task`) VALUES (%s, UTC_TIMESTAMP(), %s)", record, task)
     return next(row for row in read_rows(session) if row.record == record)
@@ -306,7 +306,7 @@ def read_rows(session: MySqlSession) -> list[ProofRow]:
 
 def drop_rows(session: MySqlSession) -> None:
     """Drop the database of the rows."""
-    session.rows(f"DROP DATABASE IF EXISTS {DRILL}")
+    session.rows(f"DROP DATABASE IF EXISTS `{DRILL}`")
 
 
 def outlived(
