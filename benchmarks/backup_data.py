@@ -71,7 +71,7 @@ def measured(megabytes: int, files: int, *, with_restic: bool) -> Sheet:
     with fleet.start(1) as host, Loopback(marathon.reply) as server:
         data, site = host.directory / "data", write_site(host, server.port)
         volume = {"hostPath": str(data), "containerPath": "/data", "mode": "RW"}
-        marathon.put({"id": "/wiki", "instances": 0, "container": {"type": "MESOS", "volumes": [volume]}})
+        marathon.put({"id": "/wiki", "instances": 0, "container": {"docker": {"image": "a"}, "volumes": [volume]}})
         stores = {backups.ENCRYPTED: host.directory / "store", RESTIC: host.directory / "restic"}
         tools = {backups.ENCRYPTED: lambda: Timing.of_part(backups.ENCRYPTED, site, "data", stores[backups.ENCRYPTED])}
         if with_restic:

@@ -181,7 +181,7 @@ class SimulatedSite:
         counts = {f"shop.{table}": count for table, count in (count_rows(number) | self._lost).items()}
         database = {"holds": sorted(f"table {name}" for name in counts), "rows": counts}
         registry = {"holds": [f"image shop:{push}" for push in range(2 + number // 4)]}
-        others = {part: {} for part in ("parameters", "software", "configuration", "mesos", "znodes", "apps")}
+        others = {part: {} for part in ("parameters", "software", "configuration", "mesos", "znodes", "apps", "data")}
         started = self.check.now + timedelta(days=number - self.check.night, hours=-3)
         days = (datetime.now(UTC) - started) / timedelta(days=1)
         backup = made(self._store, days, site=self._name, database=database, registry=registry, **others)

@@ -84,7 +84,7 @@ _SWAP = """\
 set -e
 cat >/dev/null
 d={directory}; s={staged}; aside={aside}
-[ -d "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
+[ -e "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
 while [ -e "$aside" ]; do aside=$aside+; done
 if [ -e "$d" ]; then mv -nT "$d" "$aside"; fi
 [ ! -e "$d" ] || {{ echo "$d could not be moved aside" >&2; exit 1; }}
