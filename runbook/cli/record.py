@@ -37,7 +37,7 @@ def record(ctx: click.Context) -> None:
 @click.argument("path", type=DIRECTORY, required=False)
 @click.option("--signers", type=FILE, help="Require a signature by a key in this allowed signers file.")
 @click.option("--authorities", type=FILE, help="Root certificates (PEM) with which timestamps are verified.")
-@click.option("--require-signature", is_flag=True, hidden=True)
+@click.option("--require-signature", is_flag=True, help="Refuse to run without --signers.")
 @click.option("--anchors", type=FILE, metavar="SITE", help="Compare with the anchors of SITE (ZooKeeper, system logs).")
 @json_option
 @click.pass_context

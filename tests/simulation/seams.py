@@ -271,7 +271,7 @@ def _reboot(words: Sequence[str], **options: object) -> SimpleNamespace:
 
 def _recording(*arguments: object, **options: object) -> SimpleNamespace:
     journal = SimpleNamespace(append=World.process.append)
-    methods = dict.fromkeys(("renew_lock", "check_lock", "note", "close"), _ignore)
+    methods = dict.fromkeys(("check_lock", "note", "close"), _ignore)
     return SimpleNamespace(directory=Path(World.process.record.name), journal=journal, lock=None, **methods)
 
 

@@ -47,7 +47,7 @@ class Collected:
 
 
 @dataclass(frozen=True)
-class Extent:
+class CollectExtent:
     """What to collect: the hosts, the period in seconds since 1970, and the limits of each source."""
 
     hosts: Sequence[HostParameters]
@@ -85,7 +85,9 @@ class CollectDiagnostics(Operation):
         arguments = self.arguments
         centre, span = (arguments.around or datetime.now(UTC)).timestamp(), 3600 * arguments.hours
         limits = math.ceil(arguments.source_seconds), int(MEGABYTE * arguments.source_mb)
-        self._extent = Extent(arguments.hosts or self.site.hosts, int(centre - span), int(centre + span) + 1, *limits)
+        self._extent = CollectExtent(
+            arguments.hosts or self.site.hosts, int(centre - span), int(centre + span) + 1, *limits
+        )
 
     @section("1", "Collect")
     def collect(self) -> Table:
@@ -128,7 +130,7 @@ class CollectDiagnostics(Operation):
         """Return the causes of what is wrong now, then the known failures in the logs in the order of time."""
         return Findings(self.site.name, self._findings)
 
-    def _gather_all(self, bundle: Bundle, extent: Extent) -> list[Collected]:
+    def _gather_all(self, bundle: Bundle, extent: CollectExtent) -> list[Collected]:
         """Write all hosts' files, the parameters and the znode list to `bundle`, and return each host's result.
 
         All are collected at once. Only errors of this machine are raised.
@@ -148,7 +150,7 @@ class CollectDiagnostics(Operation):
 
         return [result for result in run_concurrently(gather, [None, *extent.hosts], name="collect") if result]
 
-    def _gather_host(self, bundle: Bundle, extent: Extent, host: HostParameters) -> Collected:
+    def _gather_host(self, bundle: Bundle, extent: CollectExtent, host: HostParameters) -> Collected:
         """Run a host's sources, write their masked output to `bundle`, and return its findings and incidents."""
         settings = {
             **variables(self.site, host, extent.since, extent.until),

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 import socket
 from collections.abc import Callable, Collection
-from contextlib import suppress
 from typing import Any
 
 import kazoo.client
@@ -36,15 +35,6 @@ class KazooClient(kazoo.client.KazooClient):  # type: ignore[misc]  # kazoo has 
         members.sort(key=lambda member: member not in first)
         super().__init__(",".join(members), handler=_Handler(connect), randomize_hosts=False, **options)
         self._connection._expand_client_hosts = self._list_members  # kazoo skips names that this machine cannot resolve
-
-    def leave_member(self) -> None:
-        """Continue the session with the next member.
-
-        kazoo notices a silent member only by its pings, and sends none while it has requests to send.
-        """
-        if (connection := self._connection._socket) is not None:
-            with suppress(OSError):  # kazoo has closed it meanwhile
-                connection.shutdown(socket.SHUT_RDWR)
 
     def _list_members(self) -> list[tuple[str, str, int]]:
         return [(host, host, port) for host, port in self.hosts]

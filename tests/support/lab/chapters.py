@@ -143,7 +143,7 @@ def as_one_rollout(consent: Callable[[int], Consent] = lambda chapter: Consent()
     def terms(chapter: str) -> Terms:
         return Terms(consent(int(chapter)), shares_facts=True)
 
-    with supervising(terms, lambda: None, None) as variables, mock.patch.dict(os.environ, variables):
+    with supervising(terms, lambda host: None, None) as variables, mock.patch.dict(os.environ, variables):
         yield
 
 

@@ -77,7 +77,7 @@ def test_the_option_stands_before_or_after_a_command(words: list[str], tmp_path)
 
 def test_a_rollout_prints_the_lines_of_its_kernels(monkeypatch, capsys) -> None:
     monkeypatch.setenv(trace.VARIABLE, "1")
-    with supervising(lambda chapter: Terms(), lambda: None, None) as variables:
+    with supervising(lambda chapter: Terms(), lambda host: None, None) as variables:
         (supervisor,) = map(Supervisor, variables.values())
         supervisor.trace("node1: read Unit: exit status 0, 0.100 s")
     supervisor.trace("the rollout has ended")

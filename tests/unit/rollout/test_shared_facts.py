@@ -69,7 +69,10 @@ def rollout(fleet: Fleet, working_directory: Path, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(Site, "load", lambda path: fleet.site())
     monkeypatch.setattr(Practice, "file", fleet["node1"].home / "fact", raising=False)
     terms = Terms(shares_facts=True)
-    with supervising(lambda number: terms, lambda: None, None) as variables, mock.patch.dict(os.environ, variables):
+    with (
+        supervising(lambda number: terms, lambda host: None, None) as variables,
+        mock.patch.dict(os.environ, variables),
+    ):
         Practice.file.write_text("old\n")
         first = opened("verify")
         assert first.do(lambda chapter: chapter.set_text("old")) is Status.OK

@@ -877,7 +877,7 @@ def reviewed(monkeypatch: pytest.MonkeyPatch, run: Callable[[], None], without: 
     history = History.of(entry for entry in journal.read(directory / journal.NAME) if entry["event"] != without)
     history.inputs["options"] = {"operation": history.chapters[0].number}
     request = RolloutRequest(Path(), approving=Approving(plan=ReviewedPlan(directory, history, ())))
-    supervisor = SimpleNamespace(choices=request.choices, terms=lambda chapter: Terms(), check_lock=lambda: None)
+    supervisor = SimpleNamespace(choices=request.choices, terms=lambda chapter: Terms(), check_lock=lambda host: None)
     supervisor.is_stopping, supervisor.trace = lambda: False, None
     monkeypatch.setattr(Supervisor, "of_environment", lambda: supervisor)
 
