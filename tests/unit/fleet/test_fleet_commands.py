@@ -204,7 +204,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     assert FleetRun(home.directory / command.directory).faults() == []
 
     status = json.loads(invoke(home, "status", "sites/a.yml", *far.options[:2], *far.tls, "--json", status=1).stdout)
-    assert status["sites"]["a"]["reason"] == "the site has no service to query"
+    assert status["sites"]["a"]["reason"].startswith("not seen: no host has a role that `status` can query")
 
 
 @pytest.mark.long(part="variants")
