@@ -205,7 +205,8 @@ class MarathonZnodes(RestorablePart):
     def _compare_others(self, backup: Backup) -> tuple[list[Difference], list[str]]:
         """Return the rows of the other trees to restore, and the paths of those that differ and are left alone."""
         rows = self._others.compare(backup, self.selection.znodes or list_saved(backup))
-        left = [root for root, row in rows.items() if row.overwrites and not self.selection.znodes]
+        replaces = self.selection.znodes or backup.manifest.before_restore  # an undo backup has only replaced trees
+        left = [root for root, row in rows.items() if row.overwrites and not replaces]
         return [row for root, row in rows.items() if root not in left], left
 
     def _read_current_state(self) -> StateSummary | None:

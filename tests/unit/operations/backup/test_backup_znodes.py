@@ -137,8 +137,14 @@ def test_the_tree_of_another_framework_is_replaced_only_by_name(
     (condition,) = named.preconditions(backup, named.plan(backup))
     assert condition.probe().text == "a client holds /chronos/leader"
     chronos.delete("/chronos/leader")
+    with Store.open(backup.blobs.root).writer("test", Recipients()) as writer:
+        writer.before_restore = backup.id
+        writer.parts["znodes"] = named.save_overwritten(writer, named.plan(backup))
+        undo = writer.finish()
     assert restored(named, backup).requests
     assert chronos.get("/chronos/state/jobs/billing")[0] == b"nightly"
+    restored(part, undo)
+    assert chronos.get("/chronos/state/jobs/billing")[0] == b"broken"
     chronos.delete("/chronos", recursive=True)
     assert not restored(part, backup).requests
     assert chronos.exists("/chronos/offsets/1")
