@@ -112,6 +112,7 @@ mesos:
     flags: {} # as for the master, for instance {docker_stop_timeout: 10secs}
     allowed_flags: [] # as for the master, for instance [gc_delay]
     allowed_drop_ins: [] # as for the master
+  disposable_volumes: [] # VOLUMEs of images that are no data at a gate, for instance [/web:/var/cache/nginx]
 
 # (2.2.7) One log file per program.
 syslog:

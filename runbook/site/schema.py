@@ -36,6 +36,7 @@ from runbook.site.values import (
     Address,
     Alias,
     AppId,
+    AppVolume,
     Attribute,
     AttributeName,
     Count,
@@ -421,6 +422,8 @@ class MarathonParameters(DaemonParameters):
     https_port: Port | None = None  # the port at which it speaks HTTPS, which the runbook then uses; null: none
     disable_http: Switch = False  # whether it runs with `--disable_http`, and so announces `https_port`
     ca: LocalPath | None = None  # the CA of its certificates (PEM); null: the public CAs
+    # the VOLUMEs of images whose files may end with their task, such as a cache: `/web:/var/cache/nginx`
+    disposable_volumes: tuple[AppVolume, ...] = ()
 
     @property
     def api_port(self) -> int:

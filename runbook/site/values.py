@@ -351,6 +351,9 @@ Exclusion = Annotated[
         "write /APP, /APP:PATH, znodes:/PATH, software:NAME, or the name of a part",
     ),
 ]
+AppVolume = Annotated[
+    str, _build_pattern_validator(r"[/*][^:\n]*:[/*][^\n]*", "a volume of an app", "write /APP:PATH; * fits any text")
+]
 Period = Annotated[str, _build_pattern_validator(PERIOD, "a period", PERIOD_HINT)]
 
 SettingName = Annotated[

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable
 
 _NUMBER = re.compile(r"\d+")
-_DATED = re.compile(r"\d{4}")
-"""A year, a date or a timestamp. Shards and versions have shorter numbers."""
+_DATED = re.compile(r"(?<!\d)(20\d\d[_-]?((0[1-9]|1[0-2])([_-]?\d\d){0,4}|[wW]\d\d|[qQ][1-4])|1[4-9]\d{8})(?!\d)")
+"""A year with its month, week or quarter, or a Unix time. Any other number may be that of a shard or a customer."""
 
 
 def name_series(item: str) -> str | None:

@@ -65,7 +65,7 @@ def announce(script: str, hosts: list[str]) -> None:
     """Record a warning that an operator's script may change `hosts`, and empty the fact cache. Raises RecordError."""
     require_fresh_facts()
     text = f"a command of the operator may have changed {first(hosts, 20)}: {_abridge_script(script)}"
-    emit(**Note.warning(text).event(), own_command=True)
+    emit(**Note.warning(text).event(), own_command=True, runs_on=hosts)
 
 
 def foresee(script: str, hosts: list[str]) -> None:

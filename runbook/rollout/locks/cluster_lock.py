@@ -1,8 +1,8 @@
 """The lock of a cluster on its hosts, which excludes runs from other machines and needs no service.
 
 A run locks every host that it reaches, and gives up if another run holds any. It needs no majority, because two dead
-hosts of three must not block their repair. So two machines that reach no common host can both run, but never on the
-same host: each host is locked, or asked whether it still is, before each of its changes.
+hosts of three must not block their repair. So two machines that can lock no common host can both run. Before each
+change of a host, its lock is confirmed or tried again.
 """
 
 from __future__ import annotations

@@ -164,11 +164,17 @@ class DockerPackage(Package):
 class DockerUnit(PackagedDaemon):
     """Base of the steps that restart Docker. A rollback needs a new approval if it would end a new container."""
 
-    known_settings: tuple[str, ...] = field(default=(), kw_only=True, compare=False, repr=False)
+    site: Site | None = field(default=None, kw_only=True, compare=False, repr=False)
 
     def guard_start(self, start: Change, docker: DockerRestart) -> Change:
-        """Return the `start` of a stopped Docker, with gates for the keys of daemon.json beyond `known_settings`."""
-        return add_start_gates(start, "docker", SETTINGS, docker.settings.list_undeclared(self.known_settings))
+        """Return the `start` of a stopped Docker, with gates for the keys of daemon.json that `site` does not set."""
+        declared: list[str] = []
+        allowed: tuple[str, ...] = ()
+        if self.site is not None:
+            hosts = [host for host in self.site.hosts if host.name == docker.host.name]
+            declared = [key for host in hosts for key in self.site.declared(host, "docker")]
+            allowed = self.site.docker.allowed_settings
+        return add_start_gates(start, "docker", SETTINGS, docker.settings.list_undeclared(declared), allowed)
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
         daemon = super().read_daemon(host)
@@ -298,14 +304,8 @@ def service(site: Site) -> DockerService:
     return DockerService(
         package=site.docker.package,
         allowed_drop_ins=site.docker.allowed_drop_ins,
-        known_settings=list_known_settings(site),
+        site=site,
     )
-
-
-def list_known_settings(site: Site) -> tuple[str, ...]:
-    """Return the patterns of the keys in daemon.json that the parameters allow, or declare for any host."""
-    declared = {key for host in site.hosts for key in site.declared(host, "docker")}
-    return (*site.docker.allowed_settings, *sorted(declared))
 
 
 def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:

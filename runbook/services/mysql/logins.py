@@ -60,7 +60,7 @@ def not_refused(site: Site) -> CheckOutcome:
 
 
 def list_other_passwords(site: Site, place: Placement) -> list[str]:
-    """Return the accounts of root and `mysql.user` that have another password than the parameters. Raises ServiceError.
+    """Return the accounts of root and `mysql.user` that have no or another password. Raises ServiceError.
 
     A user has an account for each client address, and a login tries only one. The salted hashes of MySQL 8 cannot be
     compared. Source: 'Native Pluggable Authentication' of MySQL 5.7.
@@ -71,8 +71,10 @@ def list_other_passwords(site: Site, place: Placement) -> list[str]:
             digest = hashlib.sha1(account.password.reveal().encode()).digest()
             expected = f"*{hashlib.sha1(digest).hexdigest().upper()}"
             for host, *values in session.rows("SELECT * FROM mysql.user WHERE user = %s", account.user):
-                hashes = {text for text in map(_decode, values) if _NATIVE_HASH.fullmatch(text)}  # the column varies
-                if hashes and expected not in hashes:
+                texts = set(map(_decode, values))
+                hashes = set(filter(_NATIVE_HASH.fullmatch, texts))  # the column varies
+                is_native = "mysql_native_password" in texts and "invalid" not in texts  # MariaDB's mark for none
+                if (hashes or is_native) and expected not in hashes:
                     accounts.append(f"'{account.user}'@'{_decode(host)}'")
     return accounts
 

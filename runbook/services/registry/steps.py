@@ -390,7 +390,7 @@ def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
         package=site.docker.package,
         own_drop_ins=(DROPIN,),
         allowed_drop_ins=site.docker.allowed_drop_ins,
-        known_settings=docker_steps.list_known_settings(site),
+        site=site,
         registry=address,
         secure=site.registry.security == "tls",
         trust=trust,

@@ -23,9 +23,14 @@ from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.files import MemberFiles, note_files, read_paths
-from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, newest_log
+from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, is_directory, newest_log
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
-from runbook.services.zookeeper.restart import MemberRestart, find_foreign_keys, refuse_moved_data, settings_to_activate
+from runbook.services.zookeeper.restart import (
+    MemberRestart,
+    find_undeclared_keys,
+    refuse_moved_data,
+    settings_to_activate,
+)
 from runbook.services.zookeeper.running import RunningSettings
 from runbook.site import Site
 from runbook.steps import CommandService
@@ -186,7 +191,10 @@ class ManagedMember(MemberService):
         if "stop" not in change.actions:
             consequence = f"the start may activate changes by others: {'; '.join(map(str, changed))}"
             change = add_foreign_gate(change, changed, consequence)
-            return add_start_gates(change, "zookeeper", "zoo.cfg", find_foreign_keys(files.member))
+            keys, allowed = find_undeclared_keys(files.member), self.site.zookeeper.allowed_settings
+            if "dataLogDir" in keys and is_directory(host, f"{self.site.zookeeper.data_dir}/version-2"):
+                refuse_moved_data(files.member, self.zoo_cfg, reported={})
+            return add_start_gates(change, "zookeeper", "zoo.cfg", keys, allowed)
 
         reported = self.running_settings.differences if self.running_settings else {}
         refuse_moved_data(files.member, self.zoo_cfg, reported)

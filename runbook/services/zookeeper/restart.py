@@ -57,9 +57,9 @@ def settings_to_activate(member: HostMember) -> SettingStates:
     return file.edited_since(started_at(member.host, member.process), member.host, _get_declared(member))
 
 
-def find_foreign_keys(member: HostMember) -> list[str]:
-    """Return the keys of zoo.cfg that the parameters neither set nor allow, and that differ from their defaults."""
-    known = (*member.site.zookeeper.allowed_settings, *_get_declared(member), *member.config.groups)
+def find_undeclared_keys(member: HostMember) -> list[str]:
+    """Return the keys of zoo.cfg that the parameters do not set, and that differ from their defaults."""
+    known = (*_get_declared(member), *member.config.groups)
     return list(foreign_settings(member.config, known, member.config.servers))
 
 

@@ -12,20 +12,23 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
 
 from runbook import Chapter, cli, section
 from runbook._util.hashing import sha256
-from runbook.errors import ApplyFailed, ParameterError, RecordError
+from runbook.errors import ApplyFailed, LockHeld, ParameterError, RecordError
 from runbook.records import host_history, journal, record
 from runbook.records.record import history_of
 from runbook.records.verification import verify
 from runbook.remote.engine.change import Change
 from runbook.remote.executions.execution import ExecutionStage
 from runbook.remote.ssh.streams import write_stream
+from runbook.rollout.recording import Recording
 from runbook.rollout.resuming.scope import Scope
+from runbook.running.sections import ChapterMisused
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command, File, Lines
 from runbook.steps.api import ApiStep
@@ -266,8 +269,19 @@ def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened)
 def test_only_an_apply_runs_an_own_command(opened, fleet, mode) -> None:
     chapter = opened(mode)
     assert list(chapter.run_command("touch ~/mark").frame["status"]) == ["not run"]
+    with pytest.raises(ChapterMisused, match="pass read_only=True"):
+        chapter.hosts().run("touch ~/mark")
+    assert chapter.hosts().run_checked("echo read", read_only=True)["node1"] == "read\n"
     announced = ["the apply runs a command of the operator on node1, node2: touch ~/mark"]
     assert chapter.finish().commands == (announced if mode == "plan" else [])
+    assert not list(fleet.directory.glob("node*/mark"))
+
+
+def test_an_own_command_needs_the_lock(opened, fleet, monkeypatch) -> None:
+    chapter = opened()
+    monkeypatch.setattr(Recording, "check_lock", Mock(side_effect=LockHeld("another run has the lock")))
+    with pytest.raises(LockHeld):
+        chapter.run_command("touch ~/mark")
     assert not list(fleet.directory.glob("node*/mark"))
 
 
@@ -310,7 +324,7 @@ def test_an_unknown_host_is_refused_before_any_host_is_asked(opened, fleet) -> N
 
 
 def test_run_is_recorded_from_a_cell_but_not_from_a_section(opened) -> None:
-    chapter = opened("verify")
+    chapter = opened()
     hosts = chapter.hosts().only("node1")
     chapter.work(lambda: hosts.run("echo in a section"))
     with ThreadPoolExecutor() as pool:

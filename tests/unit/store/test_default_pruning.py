@@ -6,6 +6,7 @@ import errno
 import json
 import os
 import shutil
+from datetime import date, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from runbook.store import Backup, Store
 from runbook.store.attempts import RestoreAttempt
 from runbook.store.ledger import LossLedger
 from runbook.store.readers import reading
+from runbook.store.rotation import name_series
 from tests.support.samples.backups import command, made
 
 
@@ -45,7 +47,7 @@ def list_lost(store: Store) -> list[str]:
 
 
 def logs(first: int, end: int, rows: int = 5_000) -> dict[str, int]:
-    return {f"log_{20_260_000 + day}": rows for day in range(first, end)}
+    return {f"log_{date(2026, 1, 1) + timedelta(day):%Y%m%d}": rows for day in range(first, end)}
 
 
 @pytest.mark.parametrize(
@@ -209,3 +211,14 @@ def test_root_leaves_everything_to_the_owner_of_the_store(tmp_path: Path) -> Non
     backup.annotate("proof", {})
     RestoreAttempt("test", backup.id, backup.manifest.started, {"database": ()}).keep(store)
     assert {path.stat().st_uid for path in (tmp_path / "new", *store.root.rglob("*"))} == {65534}
+
+
+@pytest.mark.parametrize(
+    ("table", "is_dated"),
+    [
+        *((name, True) for name in ("log_202612", "log_2026_12_31", "t20261231235959", "w_2026w05", "at_1767225600")),
+        *((name, False) for name in ("customer_1001", "customer_2014", "shard_0003", "order_20261399", "v2")),
+    ],
+)
+def test_only_a_date_makes_a_series(table: str, is_dated: bool) -> None:
+    assert bool(name_series(f"table shop.{table}")) == is_dated

@@ -14,7 +14,6 @@ from runbook.operations.backup.archives import ARCHIVE_ERRORS
 from runbook.operations.backup.data.directory import AppDirectory
 from runbook.operations.backup.data.places import find_foreign_content, is_app_data, mysql_app
 from runbook.operations.backup.data.volumes import (
-    ANONYMOUS_NAME,
     VOLUME_NAME,
     DataOrigin,
     find_persistent_volumes,
@@ -24,7 +23,7 @@ from runbook.operations.backup.data.volumes import (
 from runbook.operations.backup.exclusions import advise_excluding, is_excluded
 from runbook.operations.backup.mounts import LiveMount, find_containers, list_mounts
 from runbook.remote.hosts import Hosts
-from runbook.services.common.host_data import DataVolume, Storage, data_volumes
+from runbook.services.common.host_data import ANONYMOUS_NAME, DataVolume, Storage, data_volumes
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.model import MarathonApp

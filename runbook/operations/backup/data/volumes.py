@@ -28,7 +28,6 @@ from runbook.site import Site
 from runbook.store import Backup
 
 VOLUME_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
-ANONYMOUS_NAME = re.compile(r"[0-9a-f]{64}")
 _PERSISTENT = re.compile(r"/volumes/roles/[^/]+/[^/#]+#[^/#]+#[0-9a-f-]{36}$")
 
 

@@ -402,12 +402,16 @@ def add_foreign_gate(change: Change, foreign: Iterable[object], consequence: str
     return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)
 
 
-def add_start_gates(start: Change, role: DaemonRole, file: str, foreign: Collection[str]) -> Change:
-    """Return the `start` of a stopped daemon with the gates of a restart that activates the `foreign` keys of `file`.
+def add_start_gates(
+    start: Change, role: DaemonRole, file: str, undeclared: Collection[str], allowed: Collection[str]
+) -> Change:
+    """Return the `start` of a stopped daemon with the gates of a restart that changes the `undeclared` keys of `file`.
 
-    No process shows which of them the daemon has run with, so each counts as new.
+    No process shows which of them the daemon has run with, so each counts as new. One that matches a pattern in
+    `allowed` counts only if it can cost tasks or the daemon's state.
     """
-    names = sorted(foreign)
-    consequence = f"the start may activate {', '.join(names)} of {file}, which the parameters neither set nor allow"
-    uncertain = dict.fromkeys(names, "no process shows its former value")
-    return add_foreign_gate(add_cost_gates(start, SettingStates(role, uncertain=uncertain)), names, consequence)
+    foreign = [name for name in sorted(undeclared) if not any(fnmatchcase(name, pattern) for pattern in allowed)]
+    vital = [name for name in undeclared if cost_of(role, name) in (Cost.TASKS, Cost.IDENTITY)]
+    uncertain = dict.fromkeys([*foreign, *vital], "no process shows its former value")
+    consequence = f"the start may activate {', '.join(foreign)} of {file}, which the parameters neither set nor allow"
+    return add_foreign_gate(add_cost_gates(start, SettingStates(role, uncertain=uncertain)), foreign, consequence)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, LoginRefused, SecretError
+from runbook.errors import LoginRefused, SecretError, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.client import Marathon
@@ -48,11 +48,11 @@ def _check_database(site: Site, marathon: Marathon) -> CheckOutcome:
     try:
         with server.session(Account.root(site)) as session:
             databases = session.catalog().databases
-    except (ConnectionCut, EndpointTimeout, EndpointUnreachable):
-        return _check_store(site, "database")
     except (LoginRefused, SecretError):
         if site.backups.store is None:
             raise
+        return _check_store(site, "database")
+    except ServiceError:  # such as `Too many connections`, which a new version of an app may be meant to repair
         return _check_store(site, "database")
     if UNFINISHED in databases:
         text = f"a restore has not finished the items in {UNFINISHED}.items"

@@ -7,6 +7,7 @@ So whatever ends such a task loses that data. Sources: the Dockerfile reference;
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.containers import running_containers
@@ -36,13 +37,16 @@ def find_image_volumes(
     places = {task.id: names.get(task.host, task.host) for task in running}
     answers = _read_hosts(site, places.values())
     found = {}
-    for task, host in places.items():
-        answer = answers.get(host)
-        if answer is None or isinstance(answer, Unknown):
-            found[task] = frozenset({UNREAD})
-        elif task in answer:
-            found[task] = frozenset(answer[task])
+    for task in running:
+        answer = answers.get(places[task.id])
+        volumes = [UNREAD] if answer is None or isinstance(answer, Unknown) else answer.get(task.id, [])
+        if kept := frozenset(volume for volume in volumes if not _is_disposable(site, task.app, volume)):
+            found[task.id] = kept
     return found
+
+
+def _is_disposable(site: Site, app: str, volume: DataVolume) -> bool:
+    return any(fnmatchcase(f"{app}:{volume.mounted_at}", pattern) for pattern in site.marathon.disposable_volumes)
 
 
 def _read_hosts(site: Site, names: Iterable[str]) -> Mapping[str, dict[str, list[DataVolume]] | Unknown]:
@@ -62,7 +66,17 @@ def _read_anonymous_volumes(host: HostFacts) -> dict[str, list[DataVolume]]:
     host.load(DirectoryEntries(mount["Source"]) for _, mount in mounts)
     volumes: dict[str, list[DataVolume]] = {}
     for task, mount in mounts:
-        if host.value(DirectoryEntries(mount["Source"])):
+        if _has_files(host, mount["Source"]):
             inside = mount["Destination"]
             volumes.setdefault(task, []).append(DataVolume(Storage.ANONYMOUS, inside, mounted_at=inside))
     return volumes
+
+
+def _has_files(host: HostFacts, directory: str) -> bool:
+    """Return whether a directory has anything but empty directories. Raises FactUnknown."""
+    entries = host.value(DirectoryEntries(directory)) or ()
+    if any(entry.kind != "directory" for entry in entries):
+        return True
+    listings = [DirectoryEntries(entry.path) for entry in entries]
+    host.load(listings)
+    return any(host.value(listing) for listing in listings)

@@ -10,7 +10,7 @@ from runbook.errors import NotFound, ServiceError
 from runbook.services.common.host_data import data_volumes
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App
+from runbook.services.marathon.definitions import App, docker_of
 
 
 def rollback_transitions(marathon: Marathon, deployment: Mapping[str, Any]) -> list[AppTransition]:
@@ -48,4 +48,6 @@ def rollback_command(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
         return ""
     if any(item.gate or data_volumes(item.current) or data_volumes(item.desired or {}) for item in transitions):
         return ""
+    if any(docker_of(item.current) and item.current.get("tasksRunning") for item in transitions):
+        return ""  # only its hosts show whether it has files in a volume of its image
     return shlex.join(["curl", "-X", "DELETE", f"{marathon.url}/v2/deployments/{deployment['id']}"])

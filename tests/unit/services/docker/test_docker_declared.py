@@ -14,6 +14,7 @@ from runbook.facts.docker import SETTINGS, DaemonHelp
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.costs import add_start_gates
 from runbook.services.docker.settings import declarable
 from runbook.services.docker.steps import configured_service
 from runbook.services.docker.writing import WRITTEN
@@ -134,6 +135,9 @@ def test_the_start_of_a_stopped_docker_asks_about_undeclared_keys() -> None:
     host = stopped_docker().install("docker-engine", "20.10.24-1", 1).write(SETTINGS, '{"bip": "10.9.0.1/24"}')
     assert set(host.plan(steps({"debug": None})[2]).gates) == {"activate-foreign-flags", "interrupt-tasks"}
     assert host.plan(steps({"bip": "10.9.0.1/24"})[2]).gates == ()
+    start = Change("start")
+    assert add_start_gates(start, "docker", SETTINGS, ["graph", "mtu"], ["*"]).gates == ("change-setting",)
+    assert add_start_gates(start, "docker", SETTINGS, ["mtu"], ["*"]) == start
 
 
 def test_what_adopt_may_declare() -> None:

@@ -22,6 +22,7 @@ def test_only_an_anonymous_volume_with_files_counts():
     host.given[InspectedContainer("id-mesos-1")].inspected["Config"]["Env"] = ["MESOS_TASK_ID=redis.0"]
     for name in names.values():
         host.mkdir(f"/v/{name}")
+    host.mkdir(f"/v/{'b' * 64}/client_temp")
     host.write(f"/v/{'a' * 64}/dump.rdb", "x").write("/v/cache/page", "x")
     assert _read_anonymous_volumes(host.facts()) == {"redis.0": [DATA]}
 
@@ -42,3 +43,12 @@ def test_a_change_that_ends_the_task_asks(image_volumes, answer, update, gate):
         fake.put(REDIS)
         step = DeployedApp(site, REDIS | update)
         assert step.plan(step.read(marathon)).gate == gate
+
+
+def test_a_disposable_volume_does_not_count(image_volumes):
+    image_volumes["node1"] = {"redis.0": [DATA]}
+    with marathon_site() as (site, fake), Marathon.of(site) as marathon:
+        fake.put(REDIS)
+        disposing = site.marathon.model_copy(update={"disposable_volumes": ("/redis:/data",)})
+        step = DeployedApp(site.model_copy(update={"marathon": disposing}), REDIS | {"mem": 64})
+        assert step.plan(step.read(marathon)).gate is None
