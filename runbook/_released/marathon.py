@@ -105,12 +105,6 @@ class ReleasedMarathon(Marathon):
     def kill(self, tasks: Iterable[str], *, scale: bool) -> None:
         self._send("POST", "/v2/tasks/delete", {"ids": list(tasks)}, scale=scale)
 
-    def cancel(self, deployment: str, *, force: bool = False) -> str | None:
-        if not force:
-            return self.roll_back(deployment)
-        self._send("DELETE", f"/v2/deployments/{quote(deployment, safe='')}", force=True)
-        return None
-
     def reset_delay(self, name: str) -> None:
         self._send("DELETE", f"/v2/queue{_quote_app_id(name)}/delay")
 

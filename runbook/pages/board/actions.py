@@ -21,8 +21,9 @@ from runbook.services.marathon.apps.deployments import CHANGE
 from runbook.services.marathon.apps.diagnose import explain_lock, slaves_of
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.recovery import KILL
-from runbook.services.marathon.apps.rollback import rollback_transitions
+from runbook.services.marathon.apps.rollback import endangers_serving_tasks, rollback_transitions
 from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.unserving import end_unserving
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App, app_id
 from runbook.services.marathon.tables import named_tasks
@@ -209,13 +210,25 @@ class RollBack(_BoardStep[_Rollback | None]):
         deployment, transitions = state
         apps, started = ", ".join(deployment["affectedApps"]), deployment["version"]
         consequence = f"cancel the deployment of {apps} (started {started}), and restore the previous state"
+        if len(transitions) > 1 and endangers_serving_tasks(deployment, transitions):
+            consequence += "; Marathon may first end tasks that still serve, which is an outage"
         change = Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
         return self._add_data_gate(change, *transitions)
 
     def apply(self, client: Marathon, change: Change) -> str:
-        deployment = client.roll_back(self.deployment)
+        deployment = self._return_sparing_tasks(client) or client.roll_back(self.deployment)
         self._note_deployment(deployment)
         return deployment
+
+    def _return_sparing_tasks(self, client: Marathon) -> str | None:
+        """If Marathon's own rollback of one app could end the tasks that serve, restore its previous version without
+        that. Return the id of the new deployment then.
+        """
+        match self.read(client):
+            case deployment, [AppTransition(desired=dict() as previous)] if len(deployment["affectedApps"]) == 1:
+                if previous["version"] != deployment["version"] and end_unserving(client, previous, [deployment]):
+                    return client.return_to(previous["id"], previous["version"]).deployment
+        return None
 
     def verify(self, client: Marathon, change: Change | None, applied: str | None) -> None:
         """Wait until Marathon has cancelled the deployment. Raises StepFailed if it has not after `CANCELLED` s."""

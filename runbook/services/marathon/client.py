@@ -455,6 +455,14 @@ class Marathon(HttpClient):
         answer = self._send("DELETE", f"/v2/deployments/{quote(deployment, safe='')}")
         return str(self._parse_object(answer, "deploymentId")["deploymentId"])
 
+    def cancel(self, deployment: str) -> None:
+        """End a deployment where it is: its apps keep their new definitions, and all their tasks."""
+        self._send("DELETE", f"/v2/deployments/{quote(deployment, safe='')}", force=True)
+
+    def return_to(self, name: str, version: str) -> AppChange:
+        """Give an app the definition that it had at `version`."""
+        return self._parse_change(name, self._send("PUT", _build_app_path(name), {"version": version}))
+
     def delete(self, name: str, *, force: bool = False) -> AppChange:
         """Delete an app and end all its tasks."""
         return self._parse_change(name, self._send("DELETE", _build_app_path(name), force=force), "deleted")

@@ -86,7 +86,14 @@ class FakeMarathon:
             case "GET", "/v2/deployments":
                 return answer(200, self.deployments)
             case "DELETE", _ if path.startswith("/v2/deployments/"):
+                for name in self.apps:
+                    self._cancel_deployments(name)
                 self.deployments = []
+                return answer(200, changed)
+            case "POST", "/v2/tasks/delete":  # with scale=true
+                for app in self.apps.values():
+                    left = [item for item in app["tasks"] if item["id"] not in body["ids"]]
+                    app |= {"instances": app["instances"] - len(app["tasks"]) + len(left), "tasks": left}
                 return answer(200, changed)
             case "GET", "/v2/queue":
                 return answer(200, {"queue": []})

@@ -45,6 +45,7 @@ from runbook.services.marathon.apps.replacing import (
 )
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.unserving import end_unserving
 from runbook.services.marathon.apps.validity import require_addressable, require_valid
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
 from runbook.services.marathon.definitions import (
@@ -376,6 +377,8 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         """
         current, differences = client.compare(self.app, keep_instances=self.keep_instances)
         fields = {difference.field for difference in differences}
+        if current is not None and fields - {"instances"} and (resized := self._end_unserving(client, current)):
+            return client.put(resized)
         if current is not None and "instances" in fields:
             if self.app["instances"] == 0 and _changes_definition(differences):
                 update_of(self.app, differences)  # raises before any task ends
@@ -385,6 +388,15 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
             elif TASKS in fields:
                 self.verify(client, None, record_start(client.restart(self.name, force=self._may_force(client))))
         return client.put(self.app, force=self._may_force(client), keep_instances=self.keep_instances)
+
+    def _end_unserving(self, client: Marathon, current: App) -> App | None:
+        """End the tasks of a stuck version, if they endanger those that serve. Return the app to send then, or None."""
+        desired = self.transition(current).desired or current
+        if current["deployments"] and not self._may_force(client):
+            return None
+        if not end_unserving(client, desired, with_deployments(client, current)["deployments"]):
+            return None
+        return {**self.app, "instances": desired["instances"]}
 
     def _scale_down(self, client: Marathon) -> None:
         """Scale down, and wait for that alone: `follow` would also wait for the outdated tasks that remain."""

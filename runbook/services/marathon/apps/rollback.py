@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from runbook.errors import NotFound, ServiceError
 from runbook.services.common.host_data import data_volumes
 from runbook.services.marathon.apps.data import AppTransition
+from runbook.services.marathon.apps.unserving import list_unserving
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, docker_of
 
@@ -28,6 +29,11 @@ def _build_undo_transition(marathon: Marathon, app: App, version: str) -> AppTra
     return AppTransition(app, None) if previous is None else AppTransition.restoring(app, previous)
 
 
+def endangers_serving_tasks(deployment: Mapping[str, Any], transitions: Iterable[AppTransition]) -> bool:
+    """Return whether Marathon's own rollback may end tasks that serve, in place of those that do not."""
+    return any(list_unserving(item.current, item.desired, [deployment]) for item in transitions if item.desired)
+
+
 def rollback_hint(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
     """Return advice to roll back on the board, with a curl command if Marathon shows that no app of it has data."""
     board = "roll the deployment back in `runbook board`"
@@ -38,7 +44,7 @@ def rollback_hint(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
 def rollback_command(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
     """Return the curl command that rolls a deployment back.
 
-    It passes no gate, so it is empty if an app may have data.
+    It passes no gate, so it is empty if an app may have data, or lose the tasks that serve.
     """
     try:
         transitions = rollback_transitions(marathon, deployment)
@@ -50,4 +56,6 @@ def rollback_command(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
         return ""
     if any(docker_of(item.current) and item.current.get("tasksRunning") for item in transitions):
         return ""  # only its hosts show whether it has files in a volume of its image
+    if endangers_serving_tasks(deployment, transitions):
+        return ""
     return shlex.join(["curl", "-X", "DELETE", f"{marathon.url}/v2/deployments/{deployment['id']}"])
