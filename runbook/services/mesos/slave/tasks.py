@@ -6,6 +6,11 @@ from collections.abc import Iterable, Sequence
 
 from runbook.services.mesos.model import ClusterState, TaskRecord
 
+SHORT_LIFE = 3600.0
+"""Seconds. A task that fails after a longer life is no sign that its app keeps failing."""
+LATENESS = 30.0
+"""Seconds by which the end of a task may be reported late, because its slave was away."""
+
 
 def live_tasks(leader: ClusterState) -> dict[str, tuple[TaskRecord, ...]]:
     """Return the tasks of each slave that the leader lists, by slave id. Those of any other slave are unknown."""
@@ -24,7 +29,7 @@ def latest_runs(tasks: Iterable[TaskRecord]) -> dict[str, TaskRecord]:
 
 
 def ended_tasks(before: Iterable[TaskRecord], leader: ClusterState, destroyed: Iterable[str] = ()) -> list[TaskRecord]:
-    """Return those of the tasks `before` that no longer run, unless they completed their work.
+    """Return those of the tasks `before` that no longer run, unless they completed their work or failed by themselves.
 
     `destroyed` holds the executors whose containers the slave has destroyed, which the leader learns only later. The
     executor of a command or a Docker task has the id of the task.
@@ -32,8 +37,35 @@ def ended_tasks(before: Iterable[TaskRecord], leader: ClusterState, destroyed: I
     runs: dict[str, list[TaskRecord]] = {}
     for task in leader.all_tasks:
         runs.setdefault(task.id, []).append(task)
-    gone = set(destroyed)
-    return [task for task in before if task.id in gone or not _has_survived(task, runs.get(task.id, []))]
+    gone, tasks = set(destroyed), list(before)
+    watched = {task.id for task in tasks}
+    others = [task for task in leader.all_tasks if task.id not in watched]
+
+    def is_excused(task: TaskRecord) -> bool:
+        own = runs.get(task.id, [])
+        return _has_survived(task, own) or any(_fails_like_predecessors(run, others) for run in own)
+
+    return [task for task in tasks if task.id in gone or not is_excused(task)]
+
+
+def _fails_like_predecessors(task: TaskRecord, others: Iterable[TaskRecord]) -> bool:
+    """Return whether a task has failed about as soon after its start as earlier tasks of its app did.
+
+    The leader does not tell why a task has failed, and Mesos also reports one as failed whose executor a restart ended.
+    """
+    life = _measure_life(task)
+    if life is None:
+        return False
+    same_app = (other for other in others if (other.framework_id, other.name) == (task.framework_id, task.name))
+    earlier = (_measure_life(other) for other in same_app if (other.ended or 0.0) < (task.ended or 0.0))
+    return any(life <= 2 * other + LATENESS for other in earlier if other is not None and other <= SHORT_LIFE)
+
+
+def _measure_life(task: TaskRecord) -> float | None:
+    """Return the seconds for which a task ran before it failed; None if it has not failed, or never ran."""
+    if task.state != "TASK_FAILED" or task.started is None or task.ended is None:
+        return None
+    return task.ended - task.started
 
 
 def _has_survived(before: TaskRecord, runs: Sequence[TaskRecord]) -> bool:
