@@ -91,11 +91,17 @@ def _count_across_hosts(user: str, password: str) -> Iterator[None]:
             yield
             return
         if len(outcomes) >= MOST_REFUSALS:
-            cause = f"{len(outcomes)} other hosts did not accept it, or gave no answer"
+            cause = f"other hosts have counted {len(outcomes)} failures with it, or gave no answer"
             raise RefusedElsewhere(f"the password was not sent, because {cause}")
         history.write(_REFUSED)
         yield
         history.write(_ACCEPTED)
+
+
+def count_further_refusal(user: str, password: str) -> None:
+    """Remember that a host counts the running `attempt` as two failures. No second host is tried then."""
+    with open(_locate_history(f"on any host: {user}", password), "ab") as history:
+        history.write(_REFUSED)
 
 
 def give_up(login: str, password: str) -> None:

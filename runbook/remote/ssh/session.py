@@ -468,7 +468,8 @@ class SshSession:
             if prompt.is_granted:
                 return
             if prompt.asks_again:
-                self._kill_sudo(prompt.pid)
+                if not self._kill_sudo(prompt.pid):
+                    passwords.count_further_refusal(f"sudo of {self.login.user}", password)
                 raise sudo.WrongPassword(f"it did not accept the password; its output: {prompt.output or 'nothing'}")
             _read_to_end(channel, TranscriptReader(new_marker()))  # a lost connection is no refusal
             if was_accepted and "incorrect password" not in prompt.output:  # another fault must not bar a rollback
@@ -476,14 +477,16 @@ class SshSession:
             if not sudo.spares_password(prompt.output):
                 raise sudo.WrongPassword(prompt.output)
 
-    def _kill_sudo(self, pid: int) -> None:
+    def _kill_sudo(self, pid: int) -> bool:
         """End the sudo that waits at its second prompt, where PAM would count the end of input as a second failure.
 
-        sudo handles any other signal like the end of input. If it cannot be killed, it ends with its channel.
+        sudo handles any other signal like the end of input. Return False if it cannot be killed, as with
+        `MaxSessions 1`: it then ends with its channel.
         """
         with suppress(*channels.BROKEN), self._transport.open_session(timeout=CONNECT_TIMEOUT) as channel:
             channel.exec_command(f"kill -9 {pid}")
-            channel.recv_exit_status()
+            return channel.recv_exit_status() == 0
+        return False
 
     def _start_command(self, channel: paramiko.Channel, command: str) -> None:
         """Start a command. Raises LoginShellFailed if sshd refuses to run one for this login."""

@@ -115,7 +115,7 @@ def test_a_wrong_password_is_tried_on_two_hosts_at_most(directory, monkeypatch):
     monkeypatch.setenv("LOGIN", WRONG)
     errors = run_concurrently(lambda position: refusal(directory, position=position), range(6))
     assert [sent for server in directory.servers.values() for sent in server.passwords] == [WRONG, WRONG]
-    assert sum("2 other hosts did not accept it" in error.message for error in errors) == 4
+    assert sum("other hosts have counted 2 failures" in error.message for error in errors) == 4
 
 
 def test_a_password_that_has_worked_is_tried_on_every_host(directory):
