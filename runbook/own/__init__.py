@@ -20,6 +20,11 @@ VARIABLE = "RUNBOOK_OWN"
 """Environment variable that passes the directory to the Jupyter kernels that a command starts."""
 
 
+def is_shipped(definition: object) -> bool:
+    """Return whether a class or function comes with the runbook, and not from `own/` or a notebook."""
+    return definition.__module__.startswith("runbook.") and not definition.__module__.startswith(f"{__name__}.")
+
+
 def beside(notebooks: Path) -> Path:
     """Return `own/` of the working directory, given its `notebooks/` or a directory below that. It may be absent."""
     path = Path(os.path.abspath(notebooks))

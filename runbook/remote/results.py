@@ -35,6 +35,7 @@ class StepResult:
     `lists_tasks`: in a plan, the diff lists the tasks that its gate sums up.
     `lacks_room`: in a plan, the new tasks do not fit on the slaves.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
+    `touches`: in a plan, the files that its change alters.
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
     `executions`: the scripts and requests of its change. They have events of their own.
     `machines`: if `host` is a service, the machines that the step concerns, such as the slave of a drain.
@@ -53,6 +54,7 @@ class StepResult:
     lists_tasks: bool = field(default=False, kw_only=True, repr=False, compare=False)
     lacks_room: bool = field(default=False, kw_only=True, repr=False, compare=False)
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+    touches: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
     output: str = field(default="", kw_only=True, repr=False, compare=False)
     attempted: str = field(default="", kw_only=True, repr=False, compare=False)
     machines: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
@@ -82,6 +84,7 @@ class StepResult:
             "machines": list(self.machines),
             "blamed": list(self.blamed),
             "files": self.files,
+            "touches": list(self.touches),
             "lists_tasks": self.lists_tasks,
             "lacks_room": self.lacks_room,
             "output": masked.output,

@@ -147,6 +147,8 @@ class Recording:
     def close(self, chapter: str | None = None) -> None:
         """Close the journal, and release the lock. If the record began here, also close it, publish anchors, notify.
 
+        If it cannot be closed, that failure is notified, and RecordError is raised.
+
         `chapter` has no effect: a chapter keeps its own notebook (`running/kept_notebook.py`).
         """
         try:
@@ -155,6 +157,9 @@ class Recording:
                 self.history = closing.close(self.directory, self._terminal)
                 if self.history.mode is Mode.APPLY:
                     anchors.publish(self._site, self.directory, self.history, self._terminal)
+        except RecordError as error:
+            notification.send_failure(self._site.name, error.message, self._terminal, self._site.notify)
+            raise
         finally:
             self.journal.close()
             if self.lock is not None:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from runbook import own
 from runbook.records import record
 from runbook.remote.engine.guarding import rules_of
 from runbook.remote.engine.targets import Targets
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Status
 from runbook.rollout.kernels import stopping
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.running.protocol import Runnable
@@ -25,6 +26,8 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
     if read_only and chapter.mode is Mode.VERIFY and not chapter.is_operation:
         incomparable = find_incomparable(hosts)
         read_only = frozenset(incomparable)
+    if chapter.mode is Mode.PLAN and supervisor is not None and not own.is_shipped(type(chapter)):
+        _expect_earlier_chapters(hosts, chapter)
     return replace(
         hosts,
         record=chapter.directory.name,
@@ -36,6 +39,14 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
         undo=UndoLog(lambda: record.history_of(chapter.directory).undo_log, announces=True),
         is_stopping=stopping.is_requested,
     )
+
+
+def _expect_earlier_chapters(hosts: Hosts, chapter: Runnable) -> None:
+    """Let the plan of a user's chapter, which runs alone, count on the changes that its rollout has shown so far."""
+    for section in record.history_of(chapter.directory).sections:
+        for step in section.steps:
+            if step["status"] == Status.WOULD_CHANGE:
+                hosts.expect_change(step["host"], step["step"], step.get("touches", ()))
 
 
 def _build_approval(chapter: Runnable, hosts: Hosts, terms: Terms, supervisor: Supervisor | None) -> Approval:

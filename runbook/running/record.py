@@ -8,15 +8,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from runbook import events, output, workspace
+from runbook import events, outcomes, output, workspace
 from runbook._util.interactive import is_interactive
 from runbook._util.paths import upwards
 from runbook._util.stdio import print_note, write_to_terminal
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
 from runbook.records import closing, record
+from runbook.records.event_writer import EventWriter
 from runbook.records.process import ProcessIdentity
-from runbook.records.stored_scripts import StoredScripts
+from runbook.remote import changing
 from runbook.rollout.kernels import cell_log, stopping
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
@@ -28,6 +29,7 @@ UNSAFE_LAUNCHER = (
     "the program that started this kernel does not wait for a rollback: if it is stopped during a restart, the daemon "
     "may stay down. `runbook apply` and `runbook open` wait"
 )
+_BOUNDARIES = ("section_started", "section_finished", "chapter_finished")
 
 
 class ChapterRecord:
@@ -68,7 +70,9 @@ class ChapterRecord:
         if continued is None:
             print(f"record: {self.directory}")
         self._channel = Channel.of_environment()
-        self._scripts = StoredScripts(self.directory)
+        self._has_begun_change = False
+        self._is_rolling_back = False
+        self._writer = EventWriter(self.directory)
         self._unsubscribe = events.subscribe(observe)
 
     def _refuse_other_site(self) -> None:
@@ -132,11 +136,22 @@ class ChapterRecord:
             write_to_terminal(f"{note.marked}\n")
 
     def append(self, event: events.Event) -> None:
-        """Journal an event, and wake the display. Raises RecordError, except for the event of a script."""
+        """Journal an event, and wake the display. Raises RecordError, unless the event may wait for room."""
         if self._run is not None:
             event = {**event, "run": self._run}
-        self._scripts.append(event, self._recording.journal)
+        self._writer.append(event, self._recording.journal, may_wait=self._may_wait(event))
+        self._has_begun_change |= event["event"] == changing.EVENT
+        if event["event"] in ("rollback", "section_started"):
+            self._is_rolling_back = event["event"] == "rollback"
         self._channel.wake()
+
+    def _may_wait(self, event: events.Event) -> bool:
+        """Return whether the work may go on if an event cannot be written: only to end a change, or to roll it back."""
+        if event["event"] == changing.EVENT:
+            return self._is_rolling_back
+        if event["event"] in _BOUNDARIES or event.get("own_command"):
+            return False
+        return self._has_begun_change or event["event"] == "rollback" or self._is_rolling_back
 
     def show_progress(self, event: events.Event) -> None:
         """Send an event to the rollout's display alone."""
@@ -182,6 +197,10 @@ class ChapterRecord:
         output.report_cut()
         self._unsubscribe()
         self._channel.close()
+        if not self._writer.catch_up(self._recording.journal):
+            steps = [event for event in self._writer.waiting if event["event"] == "step"]
+            lines = [f"  {step['status']}: {outcomes.describe(step)}" for step in steps if step["status"] != "ok"]
+            write_to_terminal("".join(f"{line}\n" for line in ["the record had no room for these results:", *lines]))
         self._recording.close()
         if stopping.is_orphaned():
             closing.close_as_last_process(self.directory, self._chapter.site.notify)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -44,6 +45,13 @@ class DaemonStep(Step):
     """
 
     has_guards: bool = field(default=False, kw_only=True, compare=False, repr=False)
+
+    def with_directories(self, pending: frozenset[str]) -> frozenset[str]:
+        """Return the `pending` paths and their directories, whose times change with their entries.
+
+        A daemon's own chapter knows which of its changes need a restart, and names their directories itself.
+        """
+        return pending if self.has_guards else pending.union(map(posixpath.dirname, pending))
 
 
 def roles_of_names(*names: str) -> tuple[Role, ...]:

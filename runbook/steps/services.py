@@ -3,7 +3,7 @@
     Service("nginx", restart_if_newer=("/etc/nginx/nginx.conf",))
 
 The paths in `restart_if_newer` are *watched*: a running service is restarted if one of them changed after its start, or
-is *pending*, which means that an earlier step of this run will change it.
+is *pending*, which means that an earlier step of this run will change it, or an entry of that directory.
 
 The engine calls `compare_on` for the differences, `change` for the actions that remove them, and `script` for the sh
 text. It runs that text itself: no method here changes a host. If a restart fails, the engine restores the files and
@@ -379,7 +379,7 @@ class Service(_ServiceBase):
         started = self.started_on(host)
         if started is None:
             started = host.need(Clock()).booted + unit.active_since
-        changed = newer(self.name, host, started, pending, self.restart_if_newer)
+        changed = newer(self.name, host, started, self.with_directories(pending), self.restart_if_newer)
         if unit.needs_reload:
             # systemd may have restarted the service by itself (Restart=) after its unit file changed, but with the old
             # version of the unit that it still had in memory.
@@ -598,7 +598,7 @@ class CommandService(_ServiceBase):
         differences = {}
         if self.restart_if_newer:
             started = started_at(host, process)
-            if changed := newer(self.name, host, started, pending, self.restart_if_newer):
+            if changed := newer(self.name, host, started, self.with_directories(pending), self.restart_if_newer):
                 differences["configuration"] = _describe_outdated(changed)
         if self.user:
             differences["user"] = (process.user, self.user)

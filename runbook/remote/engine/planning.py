@@ -9,8 +9,9 @@ Nothing here changes a host, though a step may fetch a further fact. Results are
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.change import Change
@@ -23,8 +24,10 @@ from runbook.remote.engine.wave_script import Wave
 from runbook.remote.modes import Mode, Status
 from runbook.remote.ssh.relay import NOTICE
 
-Touched = dict[str, Step]
-"""Each path that is going to change, with the first step that changes it."""
+Touched = dict[str, str]
+"""Each path that is going to change, with the label of the first step that changes it."""
+Foreseen = tuple[str, Collection[str]]
+"""A change that a plan has shown for a host: the label of its step, and the files that it touches."""
 FindUnloaded = Callable[[StepRun], frozenset[str]]
 """Returns the files that the daemon of a step has not loaded, although their times do not show that."""
 
@@ -70,12 +73,14 @@ class Predictor:
         first such step if it is empty.
     condition: when the apply makes these changes, if it does not always. It is added to their summaries.
     relays: whether the host may get its uploads from another host.
+    earlier: what the plan has shown for the host in earlier calls. The apply has made these changes by now.
     """
 
     progress: HostProgress
     installing: str
     condition: str
     relays: bool
+    earlier: Sequence[Foreseen] = ()
 
     def predict_all(self, find_unloaded: FindUnloaded) -> None:
         """Set the `change` of each open step, and record its result.
@@ -84,8 +89,9 @@ class Predictor:
         """
         touched: Touched = {}
         for run in self.progress.open:
-            altered_by = _find_altering_step(run.step, touched)
-            paths = frozenset(touched) if self._is_plan else NOTHING  # a verify is followed by no change
+            changing = self._find_written_earlier(run.step) | touched
+            altered_by = _find_altering_step(run.step, changing)
+            paths = frozenset(changing) if self._is_plan else NOTHING  # a verify is followed by no change
             error = None
             try:
                 run.change = run.plan(paths | find_unloaded(run))
@@ -105,10 +111,17 @@ class Predictor:
     def _is_plan(self) -> bool:
         return self.progress.mode is Mode.PLAN
 
-    def _find_awaited_label(self, run: StepRun, altered_by: Step | None) -> str:
+    def _find_written_earlier(self, step: Step) -> Touched:
+        """Return the files that earlier calls change after they have last shown a change of `step`."""
+        written: Touched = {}
+        for label, paths in takewhile(lambda change: change[0] != step.label, reversed(self.earlier)):
+            written |= dict.fromkeys(paths, label)
+        return written
+
+    def _find_awaited_label(self, run: StepRun, altered_by: str | None) -> str:
         """Return the label of an earlier step whose change may outdate the prediction for `run`; empty if none may."""
         if altered_by is not None:
-            return altered_by.label
+            return altered_by
         if self._is_plan and run.pending and any(path.startswith("/") for path in run.step.touches):
             return self.installing
         return ""
@@ -146,8 +159,8 @@ class Predictor:
         run.notes.append(self.condition)
 
 
-def _find_altering_step(step: Step, touched: Touched) -> Step | None:
-    """Return the earlier step whose change may alter the current state of `step`, if there is one."""
+def _find_altering_step(step: Step, touched: Touched) -> str | None:
+    """Return the label of the earlier step whose change may alter the current state of `step`, if there is one."""
     if ANYTHING in touched:
         return touched[ANYTHING]
     return next((touched[path] for path in sorted(step.reads) if path in touched), None)
@@ -169,4 +182,4 @@ def _register_change(host: str, run: StepRun, touched: Touched) -> None:
     if run.pending.chosen:
         record_choice(of_step(host, run.step.label), run.pending.chosen)
     for path in run.step.touches:
-        touched.setdefault(path, run.step)
+        touched.setdefault(path, run.step.label)

@@ -36,7 +36,7 @@ from runbook.remote.engine.fetching import PendingFacts, host_facts
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.guarding import leave_out, unchangeable
 from runbook.remote.engine.host_progress import HostProgress
-from runbook.remote.engine.planning import Predictor, plan_wave
+from runbook.remote.engine.planning import Foreseen, Predictor, plan_wave
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.script_runner import ScriptRunner
 from runbook.remote.engine.step import NO_PROBE, Step
@@ -70,7 +70,7 @@ class HostRun:
     unsupported: why it cannot change them, once that was found. No step is planned then.
     choices: what a reviewed plan or an earlier attempt has chosen for the steps.
     installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
-        sets it if it finds the first.
+        sets it if it finds the first. earlier: the changes that these calls have shown.
     undo: where the changes are logged for a rollback. was_well: whether the host's daemon was healthy before them.
     readers: the daemons that read its files, besides those among the steps.
     as_found: the differences from the parameters that the host keeps.
@@ -89,6 +89,7 @@ class HostRun:
     unsupported: str = field(default="", init=False)
     choices: Choices = field(default_factory=Choices, kw_only=True)
     installing: str = field(default="", kw_only=True)
+    earlier: Sequence[Foreseen] = field(default=(), kw_only=True)
     undo: UndoLog | None = field(default=None, kw_only=True)
     was_well: bool = field(default=False, init=False)
     refused_steps: set[str] = field(default_factory=set, init=False)
@@ -426,7 +427,7 @@ class HostRun:
         if self.mode is Mode.APPLY:
             self._next_wave = plan_wave(self._progress, self._find_unloaded_restored_files)
             return
-        predictor = Predictor(self._progress, self.installing, self.condition, self.session.login.relay)
+        predictor = Predictor(self._progress, self.installing, self.condition, self.session.login.relay, self.earlier)
         try:
             predictor.predict_all(self._find_unloaded_restored_files)
         finally:

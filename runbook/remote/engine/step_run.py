@@ -195,6 +195,8 @@ class StepRun:
         if mode is Mode.PLAN:
             result = replace(result, files=marks_of_step(self.step, self.reading, contents=self.pending is not None))
             result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
+            if self.pending is not None:
+                result = replace(result, touches=sorted(path for path in self.step.touches if path.startswith("/")))
             if self.pending is not None and not result.uncertain:
                 self._record_planned_script(result.host, self.pending)
         if result.status is Status.SKIPPED and self.change is not None and not self.change.is_evaluated:

@@ -1,7 +1,7 @@
 """Record an execution before it is sent, and again when it has ended. So a killed run leaves its script on record.
 
 The engine, `Hosts.run_recorded`, the streams that write and the HTTP client do that, so a step needs no code for it.
-Nothing here raises RecordError, because a change that has begun must reach its end (`records/stored_scripts.py`).
+Nothing here raises RecordError, because a change that has begun must reach its end (`records/event_writer.py`).
 """
 
 from __future__ import annotations

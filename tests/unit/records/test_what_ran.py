@@ -156,6 +156,25 @@ def test_a_full_disk_ends_no_change_midway_and_lets_none_begin(opened, fleet, mo
     ]
 
 
+def test_a_change_during_which_the_disk_fills_is_completed_and_recorded_later(opened, fleet, monkeypatch) -> None:
+    chapter, append, is_full = opened(), journal.Journal.append, []
+
+    def fill_up(self, event, *more):
+        if is_full:
+            raise RecordError("the disk is full")
+        is_full.extend([True] * (event["event"] == "change_started"))
+        return append(self, event, *more)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(journal.Journal, "append", fill_up)
+        assert chapter.hosts().only("node1").apply([touch("first")]).results[0].status == "changed"
+        with pytest.raises(RecordError):
+            chapter.hosts().only("node1").apply([touch("second")])
+    chapter.finish()
+    assert not (fleet["node1"].home / "second").exists()
+    assert history_of(chapter.directory).counts["changed"] == 1
+
+
 def test_a_script_for_a_host_that_does_not_answer_is_not_said_to_be_sent(opened, fleet) -> None:
     fleet["node2"].stop()
     chapter = opened()
