@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from ipaddress import ip_address, ip_network
 
 from runbook.facts.fact import Fetched, Missing, SingleFact
@@ -14,17 +15,22 @@ _ANY_PORT = 50_000
 _ADDRESSES, _PORTS = ("-s", "-d"), ("--dport", "--dports", "--sport", "--sports", "--ports")
 _NO_CONDITION = ("-m", "-j", "-g", "--comment", "--reject-with")
 _DISCARDING = ("DROP", "REJECT")
+_TRANSLATING = ("MASQUERADE", "SNAT")
 
 
 @dataclass(frozen=True)
 class Packet:
-    """A TCP packet between two hosts: the first of a connection, or the reply to that."""
+    """A TCP packet between two hosts: the first of a connection, or the reply to that. It has no mark.
+
+    `interface`: by which it leaves, if that is known.
+    """
 
     source: str
     destination: str
     destination_port: int
     source_port: int = _ANY_PORT
     state: str = "NEW"
+    interface: str = ""
 
     @property
     def reply(self) -> Packet:
@@ -102,6 +108,10 @@ def _evaluate_condition(option: str, value: str, packet: Packet) -> bool | None:
             return packet.state in value.split(",")
         case "-i" | "-o" if value in ("lo", "docker0"):
             return False
+        case "-o" if packet.interface:
+            return fnmatchcase(packet.interface, value.replace("+", "*"))
+        case "--mark":
+            return int(value.partition("/")[0], 0) == 0
     return None
 
 
@@ -112,7 +122,7 @@ def _is_among(port: int, ports: str) -> bool:
 
 @dataclass(frozen=True)
 class FilterTable:
-    """The policies and the rules of the table `filter`, in their order."""
+    """The policies and the rules of a table, in their order."""
 
     rules: tuple[FilterRule, ...]
 
@@ -131,8 +141,13 @@ class FilterTable:
                 break
         return blocking
 
+    def translates(self, packet: Packet) -> bool:
+        """Return whether the table `nat` replaces the source address of a packet."""
+        rule = next(self._find_deciding_rules("POSTROUTING", packet), None)
+        return rule is not None and rule.target in _TRANSLATING
+
     def _find_deciding_rules(self, chain: str, packet: Packet) -> Iterator[FilterRule]:
-        """Yield the ACCEPT, DROP and REJECT rules that match a packet, in order, following jumps to other chains.
+        """Yield the rules with a verdict that match a packet, in order, following jumps to other chains.
 
         Chains have no loops.
         """
@@ -141,7 +156,7 @@ class FilterTable:
                 continue
             if rule.target == "RETURN":
                 return
-            if rule.target in ("ACCEPT", *_DISCARDING):
+            if rule.target in ("ACCEPT", *_DISCARDING, *_TRANSLATING):
                 yield rule
             else:
                 yield from self._find_deciding_rules(rule.target, packet)
@@ -151,7 +166,8 @@ class FilterRules(SingleFact[FilterTable]):
     """The rules of iptables for IPv4. Missing without that program."""
 
     program = "iptables"
-    script = "PATH=$PATH:/usr/sbin:/sbin\ncommand -v iptables >/dev/null || { echo none; exit; }\nexec iptables -S"
+    # Without -w, 1.4.21 of CentOS 7 fails while another program, such as Docker, holds its lock.
+    script = "PATH=$PATH:/usr/sbin:/sbin\ncommand -v iptables >/dev/null || { echo none; exit; }\nexec iptables -w -S"
 
     def read(self, fetched: Fetched) -> FilterTable | Missing:
         """Return the policies and rules that `iptables -S` printed; Missing without iptables."""
@@ -166,4 +182,4 @@ class FilterRules(SingleFact[FilterTable]):
 class NatRules(FilterRules):
     """The rules of the iptables table `nat` for IPv4. Missing without that program."""
 
-    script = FilterRules.script.replace("iptables -S", "iptables -t nat -S")
+    script = FilterRules.script.replace(" -S", " -t nat -S")

@@ -182,7 +182,7 @@ def _find_docker_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str
         yield "fewer containers than tasks"
     yield from lost_chains(host)
     nat, gateway = host.value(NatRules()), dict(host.need(Interfaces())).get(_BRIDGE)
-    if containers and nat and gateway and not has_nat(cluster, nat, gateway):
+    if containers and nat and gateway and not has_nat(cluster, host, nat, gateway):
         yield "the bridge has no NAT"
     yield from (finding.cause for finding in bridge_faults(host, _BRIDGE))
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Address
 
 from runbook._util.wording import first
 from runbook.causes import Area, ClusterReading, KnownCause, host_rule
@@ -16,6 +17,7 @@ from runbook.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_optio
 from runbook.facts.files import FileText, text_of
 from runbook.facts.firewall import FilterRules, FilterTable, NatRules, Packet
 from runbook.facts.names import Interfaces
+from runbook.facts.routes import read_routes
 from runbook.findings import Finding
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.precautions import RESTART_HARM
@@ -102,18 +104,22 @@ def masquerading(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     if table is None or any(chains.function(cluster, host)):  # that finding has the same way out
         return
     addresses = [container.bridge_address for container in host.existing((running_containers(host) or {}).values())]
-    if lacking := [address for address in addresses if address and not has_nat(cluster, table, address)]:
+    if lacking := [address for address in addresses if address and not has_nat(cluster, host, table, address)]:
         evidence = f"no MASQUERADE or SNAT rule of iptables matches {first(lacking, 3)}"
         if settings.get("--iptables", "").lower() == "false":
             evidence += "; Docker has iptables=false"
         yield NO_NAT.finding(host.name, evidence)
 
 
-def has_nat(cluster: ClusterReading, table: FilterTable, source: str) -> bool:
-    """Return whether a rule of the table `nat` translates an address, towards the outside or a host of the site."""
-    rules = [rule for rule in table.rules if rule.target in ("MASQUERADE", "SNAT")]
-    destinations = [_OUTSIDE, *(host.address for host in cluster.site.hosts if is_numeric(host.address))]
-    return any(rule.matches(Packet(source, destination, 80)) for destination in destinations for rule in rules)
+def has_nat(cluster: ClusterReading, host: HostFacts, table: FilterTable, source: str) -> bool:
+    """Return whether the table `nat` translates an address, towards the outside or a host of the site."""
+    destinations = [_OUTSIDE, *(other.address for other in cluster.site.hosts if is_numeric(other.address))]
+    routes, packets = read_routes(host), []
+    for destination in destinations:
+        interface = next((name for network, name in routes if IPv4Address(destination) in network), "")
+        if interface or not routes:
+            packets.append(Packet(source, destination, 80, interface=interface))
+    return not packets or any(map(table.translates, packets))
 
 
 @host_rule(Area.DOCKER, "bridge", BRIDGE_DOWN, BRIDGE_GONE)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
 from runbook.causes.areas import only_runs_tasks
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import text_of
 from runbook.facts.names import NameAddresses
+from runbook.facts.routes import read_routes
 from runbook.facts.system import Uname, loopback_names
 from runbook.findings import Finding, Severity
 from runbook.site import HostParameters, Site
@@ -100,24 +101,15 @@ def routes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find routes that discard the packets for another host (/proc/net/route), and a loopback interface that
     is down.
     """
-    table = list(_parse_routes(text_of(host, "/proc/net/route") or ""))
+    table = read_routes(host)
     for peer in (peer for peer in cluster.site.hosts if peer.name != host.name):
         address = _as_address(peer.address)
         matching = [(network, interface) for network, interface in table if address and address in network]
         if matching:
-            network, interface = max(matching, key=lambda route: route[0].prefixlen)
+            network, interface = matching[0]
             if interface == "*":
                 evidence = f"the route {network} has no interface, and is used for {peer.name} ({address})"
                 yield ROUTE_REJECTS.finding(host.name, evidence, network=network)
     flags = text_of(host, "/sys/class/net/lo/flags")
     if flags and not int(flags, 16) & 1:
         yield LOOPBACK_DOWN.finding(host.name, f"the flags of lo are {flags.strip()}")
-
-
-def _parse_routes(text: str) -> Iterator[tuple[IPv4Network, str]]:
-    """Yield the network and the interface of each route, those with the lowest metric first."""
-    rows = sorted((line.split() for line in text.splitlines()[1:]), key=lambda words: int(words[6]))
-    for interface, destination, *_, mask, _mtu, _window, _irtt in rows:
-        # The kernel prints the bytes as a number in its own order, which is little-endian on x86.
-        address, netmask = (IPv4Address(bytes.fromhex(word)[::-1]) for word in (destination, mask))
-        yield IPv4Network(f"{address}/{netmask}"), interface

@@ -271,11 +271,29 @@ def test_containers_without_nat_are_found(option: str) -> None:
     assert "172.17.0.2" in finding.evidence
 
 
+@pytest.mark.parametrize(
+    ("rules", "has_nat"),
+    [
+        (["-A POSTROUTING -o eth+ -j MASQUERADE"], True),
+        (["-A POSTROUTING -o tun0 -j MASQUERADE"], False),
+        (["-A POSTROUTING -m mark --mark 0x4000/0x4000 -j MASQUERADE"], False),
+        (["-A UNUSED -j MASQUERADE"], False),
+        (["-A POSTROUTING -s 172.17.0.0/16 -j ACCEPT", "-A POSTROUTING -j MASQUERADE"], False),
+    ],
+)
+def test_only_a_rule_on_the_way_of_a_container_is_its_nat(rules: list[str], has_nat: bool) -> None:
+    routes = "Iface\neth0 00000000 010200C0 0003 0 0 0 00000000 0 0 0\ntun0 0000080A 00000000 1 0 0 0 0000FFFF 0 0 0\n"
+    host = bridged("--iptables=false", *rules).write("/proc/net/route", routes)
+    assert ids(network.masquerading, host) == ([] if has_nat else ["docker.no-nat"])
+
+
 def test_nat_may_be_anybodys_or_needless() -> None:
     hosts = [
         bridged("", "-A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE", HAIRPIN),
         bridged("--iptables=false", "-A POSTROUTING -o eth0 -j SNAT --to-source 198.51.100.11"),
-        bridged("--iptables=false", "-A POST_public_allow ! -o lo -j MASQUERADE"),
+        bridged(
+            "--iptables=false", "-A POSTROUTING -g POST_public_allow", "-A POST_public_allow ! -o lo -j MASQUERADE"
+        ),
         bridged("--ip-masq=false"),
         bridged("--iptables=false", address=""),
         networked("/usr/bin/dockerd --iptables=false"),
