@@ -22,6 +22,9 @@ from runbook.remote.diff import ABSENT
 NOT_SHOWN = "(not shown)"
 """Replaces a value that may be a secret, such as that of an unknown variable."""
 
+SHM_SIZE = 64 << 20
+"""The bytes of /dev/shm, unless the daemon has another default."""
+
 Pair = tuple[str, str]
 """The current and the desired value of an option."""
 
@@ -32,12 +35,15 @@ class DockerDefaults:
 
     settings: the daemon's daemon.json and command line as one text, which may contain log options.
     proxies: True if the Docker client adds proxy variables to containers.
+    ulimits: each as `NAME=SOFT:HARD`. `docker inspect` adds them to the container's own.
     """
 
     log_driver: str = "json-file"
     runtime: str = "runc"
     settings: str = dataclasses.field(default="", repr=False)
     proxies: bool = False
+    ulimits: frozenset[str] = frozenset()
+    shm_size: int = SHM_SIZE
 
 
 def unrequested(
@@ -77,7 +83,7 @@ def unrequested(
 _ELSEWHERE = frozenset(
     {
         *("Binds", "Mounts", "PortBindings", "RestartPolicy"),  # compared by the caller
-        *("LogConfig", "Runtime", "MaskedPaths", "ReadonlyPaths"),  # compared below
+        *("LogConfig", "Runtime", "Ulimits", "MaskedPaths", "ReadonlyPaths"),  # compared below
         *("ContainerIDFile", "ConsoleSize"),  # where the client wrote the id, and the size of its terminal
     }
 )
@@ -85,7 +91,7 @@ _DEFAULTS: Mapping[str, tuple[Any, ...]] = {
     "NetworkMode": ("default", "bridge"),
     "IpcMode": ("private", "shareable"),  # by the daemon's default-ipc-mode; before 18.03 empty
     "CgroupnsMode": ("host", "private"),  # by the daemon's default: cgroup v1, cgroup v2
-    "ShmSize": (64 << 20,),
+    "ShmSize": (SHM_SIZE,),
     "MemorySwappiness": (-1,),
     "PidsLimit": (-1,),
     "Isolation": ("default",),
@@ -107,7 +113,6 @@ _OPTIONS: Mapping[str, str] = {
     "PublishAllPorts": "publish-all",
     "Links": "link",
     "NanoCpus": "cpus",
-    "Ulimits": "ulimit",
     "Sysctls": "sysctl",
     "Tty": "tty",
     "OpenStdin": "interactive",
@@ -128,7 +133,11 @@ def _find_host_config_drift(host: Mapping[str, Any], defaults: DockerDefaults) -
             continue
         if field == "MemorySwap" and host.get("Memory") and value in (-1, 2 * host["Memory"]):
             continue  # follows from --memory
+        if field == "ShmSize" and value == defaults.shm_size:
+            continue
         yield _name_run_option(field), (_format_option_value(field, value), ABSENT)
+    if ulimits := [limit for limit in map(format_ulimit, host.get("Ulimits") or ()) if limit not in defaults.ulimits]:
+        yield "ulimit", (", ".join(ulimits), ABSENT)
     # The default is a list of paths; null if the container is privileged or was created by a Docker before 18.09.
     if [] in (host.get("MaskedPaths"), host.get("ReadonlyPaths")):
         yield "security-opt systempaths", ("unconfined", ABSENT)
@@ -141,6 +150,12 @@ def _find_host_config_drift(host: Mapping[str, Any], defaults: DockerDefaults) -
     for option in log.get("Config") or {}:
         if option not in defaults.settings:
             yield f"log-opt {option}", (NOT_SHOWN, ABSENT)
+
+
+def format_ulimit(limit: Mapping[str, Any]) -> str:
+    """Return a limit of `docker inspect` or daemon.json as `NAME=SOFT:HARD`. Docker ignores the case of its keys."""
+    values = {key.lower(): value for key, value in limit.items()}
+    return f"{values.get('name')}={values.get('soft', 0)}:{values.get('hard', 0)}"
 
 
 def _is_unset(field: str, value: Any) -> bool:
@@ -157,8 +172,6 @@ def _format_option_value(field: str, value: Any) -> str:
         return f"{value / 1e9:g}"
     if field == "Devices":
         return ", ".join(":".join(map(str, device.values())) for device in value)
-    if field == "Ulimits":
-        return ", ".join(f"{limit['Name']}={limit['Soft']}:{limit['Hard']}" for limit in value)
     if field == "Entrypoint" and isinstance(value, list):
         return shlex.join(value)
     if value is True:

@@ -8,13 +8,13 @@ from typing import Any
 
 from runbook.facts import HostFacts
 from runbook.facts.containers import ContainerDetails, InspectedContainer, running_containers
-from runbook.facts.docker import DockerInfo, docker_daemon
+from runbook.facts.docker import DockerInfo, daemon_json, daemon_options, docker_daemon
 from runbook.facts.files import FileText, matching_files, text_of
 from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import Listener, listeners
 from runbook.facts.paths import LARGEST
 from runbook.facts.processes import Process, variables
-from runbook.steps.container_drift import DockerDefaults
+from runbook.steps.container_drift import SHM_SIZE, DockerDefaults, format_ulimit
 
 _ENABLED_UNITS = "/etc/systemd/system/*.wants/*.service"
 _SCRIPT = re.compile(r"(?m)^ExecStart=-?(?:(?:/usr)?/bin/(?:ba)?sh +)?(/\S*)")
@@ -140,7 +140,39 @@ def docker_defaults(host: HostFacts, inspected: Mapping[str, Any]) -> DockerDefa
         report.get("Default Runtime", "runc"),
         settings,
         has_proxy and '"proxies"' in _read_client_config(host),
+        read_default_ulimits(host, inspected),
+        _read_default_shm_size(host, inspected),
     )
+
+
+def read_default_ulimits(host: HostFacts, inspected: Mapping[str, Any]) -> frozenset[str]:
+    """Return the daemon's default limits as `NAME=SOFT:HARD`, if the container has any. Raises FactUnknown."""
+    if not (inspected.get("HostConfig") or {}).get("Ulimits"):
+        return frozenset()
+    limits = {format_ulimit(limit) for limit in (daemon_json(host).get("default-ulimits") or {}).values()}
+    for limit in _list_option_values(host, "--default-ulimit"):
+        limits.add(limit if ":" in limit else f"{limit}:{limit.partition('=')[2]}")
+    return frozenset(limits)
+
+
+def _read_default_shm_size(host: HostFacts, inspected: Mapping[str, Any]) -> int:
+    if (inspected.get("HostConfig") or {}).get("ShmSize") in (None, 0, SHM_SIZE):
+        return SHM_SIZE
+    sizes = [*_list_option_values(host, "--default-shm-size"), daemon_json(host).get("default-shm-size")]
+    return parse_shm_size(sizes[0])
+
+
+def parse_shm_size(setting: object) -> int:
+    """Return the bytes of a `default-shm-size` such as `128M`; Docker's own default if it is no size."""
+    match = re.fullmatch(r"(\d+(?:\.\d+)?) ?([kmgt]?)i?b?", str(setting).lower())
+    if match is None:
+        return SHM_SIZE
+    return int(float(match[1]) * (1 << 10 * " kmgt".index(match[2] or " ")))
+
+
+def _list_option_values(host: HostFacts, option: str) -> list[str]:
+    daemon = docker_daemon(host)
+    return [value for name, value in daemon_options(daemon.arguments if daemon else ()) if name == option]
 
 
 def _read_client_config(host: HostFacts) -> str:

@@ -36,7 +36,8 @@ from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 from runbook.site.mysql_additions import base, pick_server_port
 from runbook.site.mysql_definition import server_mapping
-from runbook.steps.container_drift import unrequested
+from runbook.steps.container_drift import DockerDefaults, unrequested
+from runbook.steps.container_host import read_default_ulimits
 from runbook.views.cells import NO_COUNT, TIME, Cell, time_cell
 
 SYSTEM = "mysql"
@@ -106,7 +107,8 @@ def runs(hosts: Hosts) -> CheckOutcome:
         return CheckOutcome(False, text, outcome.table, "deploy it (section 6.2), or run the diagnosis")
     container = host.of_task(place.task)
     assert container.details is not None
-    drift = sorted(unrequested_options(container.details.inspected, app))
+    inspected = container.details.inspected
+    drift = sorted(unrequested_options(inspected, app, read_default_ulimits(hosts.reading(place.host), inspected)))
     if not drift:
         return outcome
     options = "; ".join(f"{option} is {actual}, expected {expected}" for option, (actual, expected) in drift)
@@ -161,7 +163,9 @@ COMPARED = frozenset(
 """Options of `docker run` that no version of Mesos sets by itself."""
 
 
-def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tuple[str, tuple[str, str]]]:
+def unrequested_options(
+    inspected: Mapping[str, Any], app: App, default_ulimits: frozenset[str] = frozenset()
+) -> Iterator[tuple[str, tuple[str, str]]]:
     """Yield each option of `docker run` in which a container differs from its app, with (actual, expected) value."""
     host = inspected["HostConfig"]
     docker = docker_of(app)
@@ -170,7 +174,7 @@ def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tupl
     if "net" in requested or normal_form(app, app)["networks"] != [BRIDGE]:
         requested.add("network")
     options = {"Id": "", "HostConfig": host, "NetworkSettings": inspected["NetworkSettings"]}
-    for option, pair in unrequested(options).items():
+    for option, pair in unrequested(options, defaults=DockerDefaults(ulimits=default_ulimits)).items():
         if (option in COMPARED or option.startswith("network ")) and option.partition(" ")[0] not in requested:
             yield option, pair
     if host.get("Memory") and "memory" not in requested and host["Memory"] != int(app["mem"] * 2**20):

@@ -405,6 +405,22 @@ def test_defaults_of_the_daemon_are_no_difference() -> None:
     assert _diff(inspected, host).keys() == {"state"}
 
 
+def test_default_limits_of_the_daemon_are_no_difference() -> None:
+    nofile, nproc = {"Name": "nofile", "Hard": 4096, "Soft": 4096}, {"Name": "nproc", "Hard": 9, "Soft": 8}
+    limits = {"Ulimits": [nofile, nproc], "ShmSize": 128 << 20}
+    inspected = CONTAINERS["paused"] | {"HostConfig": CONTAINERS["paused"]["HostConfig"] | limits}
+    host = model(inspected)
+    assert _diff(inspected, host).keys() == {"ulimit", "shm-size"}
+    settings = {"default-ulimits": {"nofile": nofile, "nproc": nproc | {"Soft": 1}}, "default-shm-size": "128M"}
+    host.write("/etc/docker/daemon.json", json.dumps(settings))
+    assert _diff(inspected, host).keys() == {"ulimit"}
+    assert "nofile" not in str(_diff(inspected, host))
+    host.files.clear()
+    options = "--default-ulimit nofile=4096 --default-ulimit=nproc=8:9 --default-shm-size 128m"
+    host.unit("docker", 7).run(7, "/usr/bin/dockerd", *options.split())
+    assert _diff(inspected, host).keys() == {"state"}
+
+
 def test_proxy_variables_of_the_client_are_no_difference() -> None:
     config = CONTAINERS["paused"]["Config"]
     inspected = CONTAINERS["paused"] | {"Config": config | {"Env": [*config["Env"], "https_proxy=http://proxy:3128"]}}
