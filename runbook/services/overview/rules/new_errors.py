@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import PurePosixPath
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
@@ -22,7 +23,7 @@ from runbook.errors import RunbookError
 from runbook.facts import FactUnknown, Found, HostFacts
 from runbook.facts.containers import ContainerDetails, ContainerMatches
 from runbook.facts.logs import SYSTEM_LOGS, JournalMatches, LogMatches
-from runbook.facts.system import Platform
+from runbook.facts.system import Clock, Platform
 from runbook.findings import Finding, Severity
 from runbook.secrets import mask
 from runbook.services.common.logs import output_of
@@ -33,6 +34,7 @@ from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
 from runbook.services.mysql.rules.server import containers
 from runbook.services.mysql.steps import data_host
 from runbook.services.registry.checks import MISSING_IMAGE
+from runbook.services.zookeeper.member import entries, newest_first
 from runbook.services.zookeeper.report import START_LINE, newest_logs, since_last_start
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.rules.log import member_log_command
@@ -146,12 +148,20 @@ def _search_member(member: ZooKeeperDaemon) -> list[str]:
     """Return the errors in the log files of a member, then those of its unit or container."""
     lines: list[str] = []
     if not member.container:
-        paths = newest_logs(member.host, member.site.zookeeper.log_dir)
-        for log in member.host.existing(LogMatches(path, LINES, f"{_LEVEL}|{START_LINE}") for path in paths):
-            lines += since_last_start(log.lines)
+        for path in newest_logs(member.host, member.site.zookeeper.log_dir):
+            paths = [*_list_rotated_logs(member, PurePosixPath(path)), path]
+            logs = member.host.existing(LogMatches(part, LINES, f"{_LEVEL}|{START_LINE}", _ROUTINE) for part in paths)
+            lines += since_last_start([line for log in logs for line in log.lines])
     if member.container or member.unit is not None:
         lines += _search_output(member)
     return lines
+
+
+def _list_rotated_logs(member: ZooKeeperDaemon, log: PurePosixPath) -> list[str]:
+    """Return the files that log4j has split off a log within the searched hours, by size or date; the oldest first."""
+    files = entries(member.host, str(log.parent), f"{log.name}.*[0-9]")
+    since = member.host.need(Clock()).now - _count_hours(member.cluster) * 3600
+    return [file.path for file in reversed(newest_first(files)) if file.modified >= since]
 
 
 def _read_mysql(cluster: ClusterReading, host: HostFacts) -> ServerLog | None:

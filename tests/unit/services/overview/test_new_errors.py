@@ -10,16 +10,19 @@ import pytest
 from runbook.causes import Area
 from runbook.causes.baseline import Baseline
 from runbook.facts.containers import ContainerMatches
-from runbook.facts.logs import JournalMatches, LogLines
+from runbook.facts.logs import JournalMatches, LogEnd, LogLines, LogMatches
 from runbook.findings import Finding
 from runbook.services.marathon.definitions import app_id
 from runbook.services.mysql.steps import data_host
 from runbook.services.overview.rules.new_errors import RULES, STORED, ServerLog, collect_fingerprints
+from runbook.services.zookeeper.report import START_LINE
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import add_container, running_docker
-from tests.support.models.host import ModelHost
+from tests.support.models.host import CLOCK, ModelHost
 from tests.support.paths import CHECKOUT, PAYLOADS
+from tests.support.recorded.zookeeper import running_member
+from tests.support.recorded.zookeeper import site as zookeeper_site
 
 SITE = Site.parse("name: x\nhosts: [{name: node1, address: 198.51.100.11, roles: [docker]}]", Path("x.yml"))
 RULE = next(rule for rule in RULES if rule.area is Area.DOCKER)
@@ -88,6 +91,17 @@ def test_healthy_days_of_the_2016_stack_have_no_errors_but_two_mistyped_pulls() 
         'image shop/web not found"',
         'image no/such not found"',
     ]
+
+
+@pytest.mark.parametrize(
+    ("age", "current", "is_quoted"), [(60, "", True), (60, START_LINE, False), (30 * 3600, "", False)]
+)
+def test_a_rotated_log_of_a_member_is_searched(age: int, current: str, is_quoted: bool) -> None:
+    texts = {"/logs/zookeeper.log.1": "[myid:1] - ERROR cannot write", "/logs/zookeeper.log": current}
+    host = running_member().write("/logs/zookeeper.log.1", "", CLOCK.now - age).write("/logs/zookeeper.log", "")
+    host.given |= dict.fromkeys((LogMatches, LogEnd), lambda fact: LogLines((texts[fact.path],)))
+    cluster = ModelCluster(zookeeper_site(3, log_dir="/logs"), {"node1": host})
+    assert bool(cluster.found(next(rule for rule in RULES if rule.area is Area.ZOOKEEPER), "node1")) is is_quoted
 
 
 def test_the_errors_of_mysql_are_warnings() -> None:
