@@ -123,6 +123,36 @@ case $? in (0|124) exit 0;; (*) exit 1;; esac"""
 
 
 @dataclass(frozen=True)
+class HeldFile:
+    """A deleted file that takes `size` bytes while the process `pid` keeps it open. `link` leads to it."""
+
+    path: str
+    size: int
+    pid: int
+    link: str
+
+
+@dataclass(frozen=True)
+class DeletedFiles(SingleFact[tuple[HeldFile, ...]]):
+    """The deleted files of a file system that are still open, as far as a search of 3 s finds them. Source: proc(5)."""
+
+    mount: str
+
+    program = "stat"
+    script = """\
+stat -c 'device %d' -- "$1" || exit
+timeout 3 find /proc/[0-9]*/fd -lname '* (deleted)' -exec stat -L -c '%d %i %b %n' {} ';' -printf '%l\\n' 2>/dev/null
+exit 0"""
+
+    def read(self, fetched: Fetched) -> tuple[HeldFile, ...]:
+        """Return each file once. The device decides, because a process in a container has other paths."""
+        device = re.findall(r"^device (\d+)\n", fetched.out)[0]
+        rows = re.findall(rf"(?m)^{device} (\d+) (\d+) (/proc/(\d+)/fd/\d+)\n(.*) \(deleted\)$", fetched.out)
+        by_inode = {inode: HeldFile(path, int(blocks) * 512, int(pid), link) for inode, blocks, link, pid, path in rows}
+        return tuple(by_inode.values())
+
+
+@dataclass(frozen=True)
 class XfsHasFileTypes(SingleFact[bool]):
     """Whether the XFS at a mount point has `ftype=1`, which overlay needs. CentOS 7.2 creates it without."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.facts.disks import Disk, DiskSpace, LargeFiles, QuickUsage, XfsHasFileTypes
+from runbook.facts.disks import DeletedFiles, Disk, DiskSpace, LargeFiles, QuickUsage, XfsHasFileTypes
 from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
 from runbook.facts.processes import WorkingDirectories
 from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ProgramVersion
@@ -39,6 +39,7 @@ def with_system(host: ModelHost, *addresses: str, names: Mapping[str, str] | Non
         Disk: disk(100 * GB),
         QuickUsage: None,
         LargeFiles: {},
+        DeletedFiles: (),
         XfsHasFileTypes: True,
         LoadableModule: True,
         WorkingDirectories: ("/",),

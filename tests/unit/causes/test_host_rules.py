@@ -21,7 +21,7 @@ from runbook.causes.thresholds import Thresholds
 from runbook.errors import AuthenticationRefused, HostUnreachable
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.containers import ContainerDetails, InspectedContainer
-from runbook.facts.disks import Disk, DiskSpace, LargeFiles, QuickUsage
+from runbook.facts.disks import DeletedFiles, Disk, DiskSpace, HeldFile, LargeFiles, QuickUsage
 from runbook.facts.logs import JournalLines, JournalMatches, LogEnd, LogLines
 from runbook.facts.names import NameAddresses
 from runbook.facts.system import BOOT_ID, ClockReading, HostPlatform
@@ -157,6 +157,26 @@ def test_large_files_are_read_from_a_real_directory(tmp_path: Path) -> None:
         (disk / name).write_bytes(b"x" * length)
     files = LocalHost("dash", tmp_path / "state").facts().need(LargeFiles(20, (f"{disk}/missing", str(disk))))
     assert set(files) == {f"{disk}/a b", f"{disk}/c"}
+
+
+def test_a_deleted_file_that_fills_the_disk_is_named_with_its_process() -> None:
+    host = machine(used=99_999_000).run(40, "/usr/sbin/rsyslogd")
+    host.given[LargeFiles] = {"/opt/mysql/ibdata1": 20 * 10**9}
+    host.given[DeletedFiles] = (HeldFile("/var/log/messages", 70 * 10**9, 40, "/proc/40/fd/7"),)
+    finding = found(disks.room, host)["host.disk-full"]
+    assert finding.evidence.endswith("in the deleted /var/log/messages, which process 40 (rsyslogd) keeps open")
+    assert finding.command.startswith("ls ")
+
+
+def test_deleted_files_are_read_from_real_processes(tmp_path: Path) -> None:
+    path = tmp_path / "a log"
+    path.write_bytes(b"x" * 50_000)
+    host = LocalHost("dash", tmp_path / "state").facts()
+    with path.open(), path.open():
+        path.unlink()
+        (file,) = (file for file in host.need(DeletedFiles(str(tmp_path))) if file.path == str(path))
+        assert Path(file.link).stat().st_size == 50_000 <= file.size
+        assert host.need(DeletedFiles("/proc")) == ()
 
 
 def test_only_a_full_disk_is_searched() -> None:

@@ -20,7 +20,7 @@ from runbook.facts.containers import (
     RunningContainers,
 )
 from runbook.facts.contents import FilesContaining, FileStart
-from runbook.facts.disks import Disk, DiskUsage, LargeFiles, QuickUsage, XfsHasFileTypes
+from runbook.facts.disks import DeletedFiles, Disk, DiskUsage, LargeFiles, QuickUsage, XfsHasFileTypes
 from runbook.facts.docker import DaemonHelp, DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import (
@@ -88,6 +88,7 @@ PROGRAMS = {
     ContainerLog("abc"): ("docker", "tail"),
     ContainerMatches("abc", hours=1, pattern="x"): ("docker", "grep", "tail"),
     DaemonHelp(): ("dockerd",),
+    DeletedFiles("/etc"): ("stat",),
     DeniedPaths("nobody", ("/a",), ()): ("runuser",),
     DirectoryLabels("/etc"): ("getenforce",),
     Disk("/etc"): ("df",),
