@@ -12,6 +12,7 @@ a change or a wait must not rest on it. A section that has used the cache then b
 from __future__ import annotations
 
 import html
+import textwrap
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
@@ -332,7 +333,9 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     def report_wait(outcome: CheckOutcome) -> None:
         require_fresh_facts()  # now, or a claim that never holds would be awaited in both passes
         left = patience - (time.monotonic() - started)
-        emit_progress(f"waiting up to {left:.0f} s for: {name} ({outcome.text})")
+        emit_progress(
+            f"waiting up to {left:.0f} s for: {name} ({textwrap.shorten(outcome.text, 120, placeholder='…')})"
+        )
 
     return poll(
         evaluate,

@@ -144,7 +144,7 @@ def _await_return(hosts: Collection[str], reason: str) -> None:
     seconds = max((silence.since + OUTAGE - time.time() for silence in silences), default=0.0)
     if seconds > 0:
         text = f"waiting up to {duration(seconds)} for an answer from {first(sorted(silent), 6)}: {reason}"
-        emit_note(Note.warning(text))
+        emit_note(Note.detail(text, at_once=True))
         poll(list_silent_hosts, until=silent.isdisjoint, seconds=seconds, waiting=lambda _: emit_progress(text))
 
 

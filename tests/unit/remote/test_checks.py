@@ -179,3 +179,12 @@ def test_a_plan_fails_only_on_a_claim_that_no_apply_makes_hold(
 
 def test_a_plan_waits_for_a_required_claim_like_its_apply() -> None:
     assert check("three", after(3), mode=Mode.PLAN, interval=0.01, required=True).holds
+
+
+def test_a_long_answer_is_shortened_in_the_progress_but_not_in_the_result(emitted: list[events.Event]) -> None:
+    answer = "HTTP ERROR 503 " + "Problem accessing /v2/leader. " * 10
+    outcomes = iter([CheckOutcome(False, answer), CheckOutcome(True, answer)])
+    check("a leader", lambda: next(outcomes), deadline=10, interval=0.01)
+    assert "HTTP ERROR 503" in emitted[0]["step"]
+    assert len(emitted[0]["step"]) < 160
+    assert emitted[-1]["evidence"] == answer

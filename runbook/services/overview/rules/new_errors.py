@@ -53,6 +53,7 @@ _ROUTINE = "|".join(
         "Handler for [A-Z]+ [^ ]+ returned error",  # Docker has refused a request
         "exec attach failed",  # a client of `docker exec` has hung up
         "Failed to shutdown socket with fd",  # a client of Mesos has hung up
+        "on status update for terminal task",  # Mesos resizes the container of a task that has just ended
         "NIOServerCnxn@[0-9]+. - Unexpected Exception",  # a client of ZooKeeper 3.4.6 has hung up
         "containerd: deleting container.*no child processes",  # Docker 1.11, at the end of a container
         # Docker 1.11 tries HTTPS first, also at a registry without it (distribution/pull.go, push.go).

@@ -114,3 +114,9 @@ def test_the_errors_of_mysql_are_warnings() -> None:
     (finding,) = ModelCluster(site, {name: host}).found(rule, name)
     assert (finding.id, finding.severity) == ("mysql.new-errors", "warning")
     assert finding.evidence == "MySQL: 19 [ERROR] Index for table 'visits' is corrupt"
+
+
+def test_the_line_of_mesos_about_a_task_that_has_ended_is_routine() -> None:
+    line = (PAYLOADS / "mesos-0.28.0/operations/slave-cleans-up-after-docker-restart.log").read_text().strip()
+    assert check(logging((200, line)))[0] == []
+    assert check(logging((200, line.replace("on status update for terminal task", ""))))[0]
