@@ -27,7 +27,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import approvers, bad_values, bastion, outages, own_apps, search
+from . import approvers, bad_values, bastion, outages, own_apps, search, traps
 from .simulation import Patching, simulated
 
 
@@ -163,6 +163,8 @@ DEFECTS = {
     "other hosts keep that value": Defect(bad_values.other_hosts_keep_the_value, "bad", "rollback", 2),
     "a kill loses the way back": Defect(bad_values.a_kill_loses_the_way_back, "bad", "rollback", 2),
     "an outage cancels the rollback": Defect(outages.nobody_is_awaited, "outage", "outage", 1),
+    "a member is restarted behind closed peer ports": Defect(traps.no_port_is_tried, "ports", "next start", 1),
+    "a task is ended although its image is gone": Defect(traps.no_image_is_sought, "image", "next start", 1),
     "a plan hides the rollback of an earlier run": Defect(_no_planned_rollback, search.HISTORY, "planned", 1),
     "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore", 1),
     "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup", 1),

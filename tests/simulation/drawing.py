@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from . import bad_values, outages, own_apps
+from . import bad_values, outages, own_apps, traps
 from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters, nodes
@@ -16,7 +16,8 @@ Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
 _THEMES = ("drain", "drain", "members", "backup", "backup", "routes", "bad", "bad", "outage")
-SUBJECTS = (*"11111122222233466", "123", "23", *_THEMES)
+_TRAPS = ("ports", "image")
+SUBJECTS = (*"11111122222233466", "123", "23", *_THEMES, *_TRAPS)
 """What scenarios are about. The cheap ones are drawn more often."""
 
 _WITH_APPS = Parameters(marathons="1", mysql="1")
@@ -71,6 +72,8 @@ def _rarely(choose: Choose, one_in: int) -> bool:
 
 def setup(choose: Choose, subjects: Sequence[str] = SUBJECTS) -> Setup:
     subject = choose(subjects)
+    if subject in _TRAPS:
+        return traps.setup(choose, subject)
     if subject == "bad":
         return replace(setup(choose, "123"), bare=False, bad_values=True)
     if subject == "outage":
@@ -110,6 +113,8 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
     for _ in range(choose([0, 1, 1, 2])):
         yield incident(choose, simulation)
     apply = command(choose, simulation)
+    if simulation.setup.trap:  # no guard can see a trap that is set between its check and the change
+        apply = replace(apply, meanwhile=None, when=1)
     if apply.approval == "--plan" or (not apply.again and _rarely(choose, 10)):
         mode = "plan" if apply.approval == "--plan" else choose(["verify", "plan"])
         yield replace(apply, mode=mode, approval="", crash=0, crash_after=0, meanwhile=None, when=1)
@@ -208,6 +213,8 @@ def _transition(choose: Choose, parameters: Parameters) -> Iterator[Move]:
 
 def incident(choose: Choose, simulation: Simulation) -> Incident:
     subject, parameters = simulation.setup.subject, simulation.parameters
+    if simulation.setup.trap:
+        return traps.incident(choose, simulation.setup)
     if parameters.bastion and _rarely(choose, 2):
         return Incident(choose(["forbid", "sever"]), choose(["", choose(parameters.hosts)]))
     kinds = ["kill", "kill", "timeout", "cut", "spoil", "slow", "firewall", "repair"]

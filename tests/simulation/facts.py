@@ -21,6 +21,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import JournalLines, LogLines, MatchingLines
+from runbook.facts.reaching import ConnectionFault
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HelpText, HostCapacity, ProgramPath
 from runbook.services.common.daemon.start_script import Shell
 from tests.support.models.host import ModelHost
@@ -44,11 +45,15 @@ def container_of(task: Task) -> str:
 
 @dataclass
 class Shown(ModelHost):
-    """A host at one moment. `logs`: the lines of each daemon's log. `refusal`: those of the slave's journal."""
+    """A host at one moment. `logs`: the lines of each daemon's log. `refusal`: those of the slave's journal.
+
+    `closed`: the addresses and ports that it cannot connect to.
+    """
 
     containers: dict[str, dict[str, Any]] = field(default_factory=dict)
     logs: dict[str, list[str]] = field(default_factory=dict)
     refusal: list[str] = field(default_factory=list)
+    closed: set[tuple[str, int]] = field(default_factory=set)
     _answers: dict[AnyFact, Any] = field(default_factory=dict)
 
     def answer(self, fact: AnyFact) -> Any:
@@ -68,6 +73,8 @@ class Shown(ModelHost):
                 return ContainerDetails(self.containers[name]) if name in self.containers else None
             case InspectedImage():
                 return ImageDetails({"Id": "sha256:0", "Config": {}})
+            case ConnectionFault(address, port) if (address, port) in self.closed:
+                return "No route to host"
             case FileStart():
                 return Bytes(bytes(16) + b"MySQL 5.7.13")
             case ProgramPath(name):
@@ -99,6 +106,7 @@ def _is_found(patterns: tuple[str, ...], line: str) -> bool:
 def shown(cluster: Cluster, host: Host) -> Shown:
     """Return the present state of a host."""
     model = Shown(host.name, clock=ClockReading(EPOCH + cluster.now, cluster.now, _HERTZ))
+    model.closed = {(other.address, port) for other in cluster.hosts.values() for port in other.closed}
     _files(model, host)
     _zookeeper(model, host)
     model.install("mesos", host.files.get(PACKAGE, FIRST_MESOS), int(EPOCH + host.modified.get(PACKAGE, -EPOCH)))

@@ -116,7 +116,8 @@ class Judge:
         self._open.append((host, what if host in cluster.hosts else label))
         quorums, voting, masters = cluster.quorums(), cluster.voting(), cluster.running(MASTER)
         needed = min((process.quorum for process in masters.values()), default=1)
-        slaves = cluster.running(SLAVE)
+        slaves, member = cluster.running(SLAVE), cluster.running(ZOOKEEPER).get(host)
+        is_trapped = host in cluster.serving() and cluster.shuts_out(host)
         tasks = [task for task in cluster.tasks.values() if not (task.killed or task.orphan)]
         apps = {
             name: (app.instances, app.pinned, app.path, cluster.healthy(name)) for name, app in cluster.apps.items()
@@ -131,6 +132,8 @@ class Judge:
             self._judge_upgrade(action, host, what, slaves.get(host))
             self._judge_settings(action, host, what)
             self._judge_zookeeper(action, bool(quorums))
+            is_kept = not is_trapped or cluster.running(ZOOKEEPER).get(host) is member
+            require(is_kept, "next start", f"{action} ends a member that a closed port keeps from joining again")
             self._judge_masters(action, len(voting), needed, set(masters))
             if host in slaves and cluster.running(SLAVE).get(host) is not slaves[host]:
                 self._judge_slaves(action, host)
@@ -222,6 +225,7 @@ class Judge:
     def _judge_end(self, action: str, task: Task, healthy: int) -> None:
         """A task ends only if a plan named it; before its replacement is healthy, only if that plan said so."""
         cluster, whole_app = self.cluster, task.app and self._was_approved(task.app, gates=APP_GATES)
+        require(not cluster.lacks_image(task.app), "next start", f"{action} ends {task.id}, whose image is gone")
         gates = {gate for gate, text in self._approved if task.id in text}
         require(gates or whole_app or task.id in self._extra, "tasks", f"{action} ends {task.id}, which no plan named")
         if not whole_app and gates <= {"drain-slave"}:

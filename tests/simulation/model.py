@@ -9,6 +9,8 @@ is due. It follows ZooKeeper 3.4.6, Mesos 0.28 and Marathon 1.1, as recorded in 
 - There is one election of masters: the invariants forbid daemons on two znodes.
 - Tasks outlive their slave's process. After a reset they keep running, unknown to Mesos and Marathon.
 - Marathon places tasks without regard to maintenance windows.
+- A closed peer port keeps the established connections, so it shuts out only members that start later.
+- An app with `forcePullImage` starts no task while the registry lacks its image.
 - Marathon reads its znodes when it starts, and kills the tasks that they do not list.
 """
 
@@ -114,6 +116,8 @@ class Host:
     lost: bool = False
     delay: float = 3.0
     spoiled: set[str] = field(default_factory=set)
+    closed: set[int] = field(default_factory=set)
+    """The peer ports of ZooKeeper at which its firewall rejects new connections."""
     kept: dict[str, tuple[str, float]] = field(default_factory=dict)
     """The content and the time of each file that the product keeps for a rollback."""
 
@@ -200,6 +204,8 @@ class Cluster:
         """The processors that are guaranteed to each role."""
         self.stored: dict[str, bytes] | None = None
         """Marathon's znodes while it is stopped; None while it runs."""
+        self.has_image = True
+        """Whether the registry has the image of the apps with `forcePullImage`."""
         self.apps: dict[str, App] = {}
         self.tasks: dict[str, Task] = {}
         self.moment = object()
@@ -301,7 +307,7 @@ class Cluster:
                 return
         started, ready_at = self._tick(), self._after(host.delay)
         self._after(2 * host.delay)
-        is_stuck = daemon in host.spoiled or HANGS in settings
+        is_stuck = daemon in host.spoiled or HANGS in settings or (daemon == ZOOKEEPER and self.shuts_out(host.name))
         process = Process(self._number(), started, ready_at, dict(host.files), is_stuck, servers)
         host.processes[daemon] = process
         self.settle()
@@ -355,6 +361,13 @@ class Cluster:
             if name in voters and 2 * len(voters) > len(process.servers):
                 quorums[name] = voters
         return quorums
+
+    def shuts_out(self, name: str) -> bool:
+        """Return whether a new member on a host misses the election port of another, or the leader's quorum port."""
+        others = (self.hosts[other] for other in self.running(ZOOKEEPER) if other != name)
+        return any(
+            3888 in host.closed or (2888 in host.closed and host.name == self.zookeeper_leader) for host in others
+        )
 
     def serving(self) -> set[str]:
         """Return the leader and its followers."""
@@ -465,6 +478,10 @@ class Cluster:
         """Return the tasks of an app that Marathon knows, oldest first."""
         return [task for task in self.tasks.values() if task.app == app and not task.orphan]
 
+    def lacks_image(self, name: str) -> bool:
+        container = self.apps[name].definition.get("container") if name in self.apps else None
+        return not self.has_image and bool((container or {}).get("docker", {}).get("forcePullImage"))
+
     def healthy(self, app: str) -> int:
         return sum(task.ready_at <= self.now and not task.killed for task in self.tasks_of(app))
 
@@ -515,7 +532,7 @@ class Cluster:
             if self.listed.get(task.host):
                 del self.tasks[task.id]
         for name, app in self.apps.items() if self.stored is None else ():
-            if not app.starts:
+            if not app.starts or self.lacks_image(name):
                 continue
             for _ in range(app.instances - len(self.tasks_of(name))):
                 if hosts := [host for host in self.with_room() if app.pinned in ("", host.address)]:

@@ -46,7 +46,7 @@ class Setup:
     `subject`: the chapters that it rolls out (`123`), or `drain`, `members` or `backup`. `bare`: nothing is rolled out
     yet. `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied
     to it. `bad_values`: the operator sets values with which a daemon does not work. `outages`: see `outages.py`.
-    `is_history`: see `histories.py`.
+    `is_history`: see `histories.py`. `trap`: see `traps.py`.
     """
 
     subject: str
@@ -58,6 +58,7 @@ class Setup:
     bad_values: bool = False
     outages: bool = False
     is_history: bool = False
+    trap: str = ""
 
     __repr__ = sparse_repr
 
@@ -96,6 +97,8 @@ class Incident:
     | `strand` | the daemon of this kind that started last times out, and another one that does not lead ends |
     | `spoil` | after its next start it runs, but does not take part |
     | `firewall` | nothing on the host answers the operator's machine |
+    | `close` | the host rejects new connections to ZooKeeper's peer port `number` |
+    | `untag` | the image of /web leaves the registry |
     | `forbid`, `sever` | the SSH server of the host, or of every host, forbids or loses tunnels; scripts still run |
     | `slow` | the daemons and tasks of the host take `number` seconds to become ready |
     | `lose` | the host is switched off for good |
@@ -148,6 +151,10 @@ class Incident:
                 host.spoiled.add(self.daemon)
             case "firewall":
                 host.firewalled = True
+            case "close":
+                host.closed.add(self.number)
+            case "untag":
+                cluster.has_image = False
             case "forbid" | "sever":
                 for server in [host] if host else cluster.hosts.values():
                     server.silent[FORWARDING] = self.kind
@@ -206,7 +213,9 @@ class Incident:
             case "copy":
                 host.data |= {"/srv/mysql", "/srv/other"}
             case "repair":
+                cluster.has_image = True
                 for host in cluster.hosts.values():
+                    host.closed = set()
                     host.silent, host.spoiled, host.firewalled, host.delay = {}, set(), False, 3.0
                     for process in host.processes.values():
                         process.stuck = False

@@ -37,7 +37,7 @@ def connect(cluster: Cluster, address: str, port: int) -> tuple[Host, str]:
     daemon = ZOOKEEPER if port in (2888, 3888) else PORTS[port]
     if host.lost or host.firewalled or host.silent.get(daemon) == "timeout":
         raise TimeoutError("timed out")
-    if daemon not in ("ssh", *host.processes) and (daemon != "marathon" or cluster.stored is not None):
+    if daemon not in ("ssh", "registry", *host.processes) and (daemon != "marathon" or cluster.stored is not None):
         raise ConnectionRefusedError(111, "Connection refused")
     return host, daemon
 

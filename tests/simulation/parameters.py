@@ -12,7 +12,8 @@ from .settings import select_settings
 
 NODES = tuple(f"node{number}" for number in range(1, 7))
 MYSQL = "/mysql"
-PORTS = {2181: ZOOKEEPER, 5050: MASTER, 5051: SLAVE, 8080: "marathon", 22: "ssh"}
+REGISTRY_PORT = 8600
+PORTS = {REGISTRY_PORT: "registry", 2181: ZOOKEEPER, 5050: MASTER, 5051: SLAVE, 8080: "marathon", 22: "ssh"}
 
 
 def nodes(digits: str) -> tuple[str, ...]:
@@ -58,6 +59,7 @@ class Parameters:
     connections: int = 0
     offer_timeout: int = 0
     gc_delay: int = 0
+    registry: str = ""
 
     __repr__ = sparse_repr
 
@@ -86,7 +88,8 @@ class Parameters:
     def text(self) -> str:
         """Return the parameter file."""
         holders = {"zookeeper": self.zookeepers, "mesos_master": self.masters, "mesos_slave": self.slaves}
-        holders |= {"marathon": self.marathons, "docker": self.slaves if self.mysql else ""}
+        holders |= {"marathon": self.marathons, "docker": self.slaves if self.mysql else self.registry}
+        holders |= {"registry": self.registry}
         lines = ["name: model", "hosts:"]
         for name in self.hosts:
             roles = [role for role, digits in holders.items() if name[-1] in digits]
@@ -111,6 +114,11 @@ class Parameters:
             f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
             f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",
         ]
+        if self.registry:
+            lines += [
+                f"registry: {{port: {REGISTRY_PORT}, security: insecure}}",
+                f"images: {{registry: {{tag: 'registry:2', file: registry.tar, sha256: '{'0' * 64}'}}}}",
+            ]
         if self.bastion:
             lines.append(f"ssh: {{gateway: {{address: {address_of('node9')}}}}}")
         if self.two_persons:

@@ -21,7 +21,7 @@ import pytest
 from runbook.remote.ssh import routes
 from runbook.services.marathon.daemon.restore_guard import UNFINISHED
 
-from . import approvers, backups, bad_values, bastion, commands, outages, seams, shortcuts
+from . import approvers, backups, bad_values, bastion, commands, outages, seams, shortcuts, traps
 from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
@@ -42,7 +42,14 @@ _CHAPTERS = {ZOOKEEPER: "1", MASTER: "2", SLAVE: "3"}
 def simulated(*patches: Patching) -> Iterator[None]:
     """Put the model behind the product, and drop what the product prints. Scenarios run inside this context."""
     with seams.installed() as patch, redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
-        for install in (shortcuts.install, commands.install, approvers.install, bastion.install, *patches):
+        for install in (
+            shortcuts.install,
+            commands.install,
+            approvers.install,
+            bastion.install,
+            traps.install,
+            *patches,
+        ):
             install(patch)
         with _afresh() if patches else nullcontext():
             yield
@@ -103,7 +110,8 @@ class Simulation:
         self.shelf = Shelf(_directory()) if setup.subject == "backup" else None
         app = {"cmd": "serve", "cpus": TASK_CPUS, "mem": 16, "ports": []}
         if setup.web:
-            self.cluster.deploy({"id": "/web", "instances": setup.web, **app})
+            pulled = traps.PULLED if setup.parameters.registry else {}
+            self.cluster.deploy({"id": "/web", "instances": setup.web, **app, **pulled})
         if setup.files:
             volume = {"containerPath": "/data", "hostPath": "/srv/files", "mode": "RW"}
             container = {"type": "DOCKER", "docker": {"image": "files"}, "volumes": [volume]}

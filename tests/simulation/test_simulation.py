@@ -35,6 +35,8 @@ SCENARIOS = {
     "routes": 15,
     "bad": 20,
     "outage": 20,
+    "ports": 10,
+    "image": 10,
 }
 """How many scenarios are played about each subject."""
 DEAR = ("2", "3", "23")

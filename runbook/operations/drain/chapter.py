@@ -32,6 +32,7 @@ from runbook.services.common.daemon.containers import PROGRAMS, refuse_container
 from runbook.services.common.systems import require_systemd
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.deployments import DEADLINE
+from runbook.services.marathon.apps.next_start import require_images
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.mesos.client import Masters, masters_of
@@ -72,7 +73,7 @@ class SlaveOperation(Operation):
         return plan
 
     def _plan_drain(self, site: Site, masters: Masters, host: HostParameters) -> DrainPlan:
-        """Return the plan for draining a slave now. Raises CheckFailed if it cannot be drained safely."""
+        """Return the plan for draining a slave now. Raises CheckFailed or StepFailed if that is not safe."""
         machine = MachineState.ask(masters.leader(), host)
         if machine.mode == "down":
             return DrainPlan(host.name, is_down=True)
@@ -86,6 +87,8 @@ class SlaveOperation(Operation):
             forecast.drain(earlier)
         moves = forecast.drain(host.name, {app: surplus.before for app, surplus in surpluses.items()})
         plan = DrainPlan(host.name, forecast.slave_id(host.name), moves, forecast.apps, surpluses)
+        if self.mode is not Mode.VERIFY:
+            require_images(site, forecast.apps_of(moves), without=[host.name, *self._list_planned_before(host)])
         if plan.moving:
             self._refuse_other_surplus(site, masters, host, {move.app for move in plan.moving}, forecast)
         return plan

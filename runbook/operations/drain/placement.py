@@ -137,6 +137,10 @@ class DrainForecast:
         """Return the number of an app's tasks on a host's slave."""
         return sum(task.app == app and task.slave_id == self._ids.get(host) for task in self._tasks.values())
 
+    def apps_of(self, moves: Iterable[TaskMove]) -> list[MarathonApp]:
+        """Return the apps of Marathon to which these tasks belong."""
+        return [self.apps[name] for name in sorted({move.app for move in moves} & self.apps.keys())]
+
     def lose(self, host: str) -> list[TaskMove]:
         """Like `drain`, which changes the model, but for a slave that fails: no task is replaced before it ends."""
         if host in self._ids:

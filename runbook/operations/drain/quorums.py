@@ -7,8 +7,10 @@ from dataclasses import replace
 
 from runbook.operations.completeness import completeness
 from runbook.remote.checks import CheckOutcome
+from runbook.services.mesos.master import guards
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.guards import with_votes
+from runbook.services.zookeeper import peers
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -19,6 +21,10 @@ FEWEST = 3
 _CAN_SPARE: Mapping[Role, Callable[[Site, str], CheckOutcome]] = {
     "zookeeper": lambda site, host: Ensemble.ask(site).can_spare(host),
     "mesos_master": lambda site, host: with_votes(site, MasterEnsemble.ask(site)).can_spare(host),
+}
+_CAN_REJOIN: Mapping[Role, Callable[[Site, str], CheckOutcome]] = {
+    "zookeeper": peers.can_rejoin,
+    "mesos_master": guards.can_rejoin,
 }
 
 
@@ -44,6 +50,8 @@ def can_do_without(site: Site, host: HostParameters) -> CheckOutcome:
     texts = [complete.text]
     for role in roles:
         outcome = _CAN_SPARE[role](site, host.name)
+        if outcome.holds and not (rejoins := _CAN_REJOIN[role](site, host.name)).holds:
+            outcome = rejoins
         texts.append(f"{ROLES[role].title}: {outcome.text}")
         if not outcome.holds:
             return replace(outcome, text=texts[-1])

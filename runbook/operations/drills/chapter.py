@@ -12,7 +12,7 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook.chapter import section
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
 from runbook.operations.arguments import Validation
 from runbook.operations.completeness import completeness
 from runbook.operations.drain.placement import DrainForecast
@@ -28,12 +28,14 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
+from runbook.services.marathon.apps.next_start import require_images
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.marathon.daemon.stalls import none_stalled
 from runbook.services.marathon.daemon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary, foresee_canary
+from runbook.services.zookeeper.peers import can_rejoin
 from runbook.site import HostParameters, Role, Site
 from runbook.site.arguments import HostNames, Metavar, OperationArguments, one_of
 from runbook.site.roles import ROLES
@@ -153,13 +155,21 @@ class FailoverDrill(Operation):
         return health
 
     def _build_scenario(self) -> Scenario:
-        """Ask the cluster, and return the drill's victims and predictions. Raises StepFailed if one cannot be
-        frozen.
+        """Ask the cluster, and return the drill's victims and predictions.
+
+        Raises StepFailed if one cannot be frozen, or if a member or a task might not come back.
         """
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
         for host, roles in scenario.victims.items():
             faults.require_units(self.hosts().only(host), roles)
-        return scenario.with_tasks(DrainForecast.ask(self.site)) if scenario.hosts("mesos_slave") else scenario
+            if "zookeeper" in roles and not (rejoins := can_rejoin(self.site, host, self.hosts())).holds:
+                raise StepFailed(f"no drill is run, because {rejoins.text}", rejoins.hint)
+        if not scenario.hosts("mesos_slave"):
+            return scenario
+        forecast = DrainForecast.ask(self.site)
+        scenario = scenario.with_tasks(forecast)
+        require_images(self.site, forecast.apps_of(scenario.moves))
+        return scenario
 
     def _get_approved_scenario(self) -> Scenario:
         """Build the scenario, ask for its approval, and return it. `--yes` approves a drill only on a lab.

@@ -215,6 +215,10 @@ class RollBack(_BoardStep[_Rollback | None]):
         change = Change(f"restore {apps}", f"-{self.deployment}\n", gate=CHANGE, consequence=consequence)
         return self._add_data_gate(change, *transitions)
 
+    def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
+        _, transitions = self.read(client) or (None, [])
+        return [claim for transition in transitions for claim in transition.require_new_image(self.site)]
+
     def apply(self, client: Marathon, change: Change) -> str:
         deployment = self._return_sparing_tasks(client) or client.roll_back(self.deployment)
         self._note_deployment(deployment)

@@ -12,6 +12,7 @@ from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
 from runbook.facts.system import DaemonSupport, Platform, support_for
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import unguarded_roles_of
 from runbook.remote.engine.step import Step
 from runbook.site import HostParameters, Role, Site
@@ -41,6 +42,9 @@ class DaemonRules(Protocol):
 
     def count_tasks(self) -> Mapping[str, int]:
         """Return the number of tasks of each app, for the cost of a gate; nothing if Marathon does not answer."""
+
+    def require_successors(self, host: str, change: Change) -> None:
+        """Raise StepFailed if one of the tasks that a change lists could not start again."""
 
 
 def rules_of(hosts: object, role: Role) -> DaemonRules:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 
 from runbook.errors import RunbookError
 from runbook.remote.engine.step import Step
-from runbook.remote.engine.step_run import StepRun
+from runbook.remote.engine.step_run import StepRun, Vet
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 
@@ -19,15 +19,16 @@ from runbook.remote.results import StepResult
 class HostProgress:
     """The `steps` of one call on the host with the name `host`. `runs` has the `StepRun` of each, in the same order."""
 
-    def __init__(self, host: str, mode: Mode, steps: Sequence[Step]) -> None:
+    def __init__(self, host: str, mode: Mode, steps: Sequence[Step], vet: Vet | None = None) -> None:
         self.host = host
+        self._vet = vet
         self.mode = mode
         self.start_over(steps)
 
     def start_over(self, steps: Sequence[Step]) -> None:
         """Forget all progress, and begin again with `steps`."""
         self.steps = steps
-        self.runs = [StepRun(index, step) for index, step in enumerate(steps)]
+        self.runs = [StepRun(index, step, vet=self._vet) for index, step in enumerate(steps)]
         self.restart_clock()
 
     def restart_clock(self) -> None:

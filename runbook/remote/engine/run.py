@@ -41,7 +41,7 @@ from runbook.remote.engine.restartable import DaemonReading, Restartable, as_dae
 from runbook.remote.engine.script_runner import ScriptRunner
 from runbook.remote.engine.step import NO_PROBE, Step
 from runbook.remote.engine.step_run import NOTHING as NOTHING
-from runbook.remote.engine.step_run import StepRun
+from runbook.remote.engine.step_run import StepRun, Vet
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.engine.wave_script import Wave
 from runbook.remote.gates.limit import FileMarks
@@ -66,6 +66,7 @@ class HostRun:
     seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
     with_guards: returns a step with the guards that it needs, given the facts of the host.
+    vet: see `StepRun`.
     support: for a call that concerns daemons, returns what the runbook can do for them on the host.
     unsupported: why it cannot change them, once that was found. No step is planned then.
     choices: what a reviewed plan or an earlier attempt has chosen for the steps.
@@ -85,6 +86,7 @@ class HostRun:
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
     with_guards: Callable[[Step, HostFacts], Step] | None = field(default=None, kw_only=True)
+    vet: Vet | None = field(default=None, kw_only=True)
     support: Callable[[HostFacts], DaemonSupport] | None = field(default=None, kw_only=True)
     unsupported: str = field(default="", init=False)
     choices: Choices = field(default_factory=Choices, kw_only=True)
@@ -103,7 +105,7 @@ class HostRun:
     _began: InitVar[object] = None
 
     def __post_init__(self, *_ignored: object) -> None:
-        self._progress = HostProgress(self.host, self.mode, self.steps)
+        self._progress = HostProgress(self.host, self.mode, self.steps, self.vet)
         self._runner = ScriptRunner(self.session, self._progress, self.record, self.seconds)
         self._next_wave = Wave()
 

@@ -7,7 +7,7 @@ directory with the journal of a rollout.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import MAY_HAVE_CHANGED, RunbookError, StepFailed
@@ -28,6 +28,7 @@ from runbook.remote.ssh.uploads import artifact_size, placing
 from runbook.secrets import mask
 
 NOTHING: frozenset[str] = frozenset()
+Vet = Callable[[Change], None]
 
 
 @dataclass(eq=False)
@@ -41,6 +42,7 @@ class StepRun:
     notes: what the result adds to its summary.
     fetching: the facts that the script of the current wave fetches for this step.
     executions: the scripts that were sent for its change, or that a plan shows.
+    vet: raises StepFailed for a change that ends a task which could not start again.
     """
 
     index: int
@@ -55,6 +57,7 @@ class StepRun:
     notes: list[str] = field(default_factory=list)
     fetching: PendingFacts | None = None
     executions: list[Execution] = field(default_factory=list)
+    vet: Vet | None = None
 
     @property
     def facts(self) -> HostFacts:
@@ -99,6 +102,8 @@ class StepRun:
             return None
         for upload in change.uploads:
             artifact_size(upload)
+        if self.vet and change.listings and not change.is_rollback:
+            self.vet(change)
         return change
 
     def plan_ahead(self, touched: frozenset[str]) -> Change | None:

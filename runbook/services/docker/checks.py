@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
@@ -27,9 +27,10 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited, RunningContainer
+from runbook.services.marathon.apps.next_start import MissingImage, find_missing_images
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import docker_of
-from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
@@ -56,6 +57,7 @@ class MarathonTasks:
     running: Mapping[str, int] = field(default_factory=dict)
     problem: str = ""
     instances: Mapping[str, int] = field(default_factory=dict)
+    apps: tuple[MarathonApp, ...] = field(default=(), repr=False, compare=False)
 
     @classmethod
     def ask(cls, site: Site) -> MarathonTasks:
@@ -79,7 +81,12 @@ class MarathonTasks:
         hosts = {task.host for task in running}
         at = {host: frozenset(task.id for task in running if task.host == host) for host in hosts}
         instances = {app["id"]: app["instances"] for app in apps if app["id"] in docker and "instances" in app}
-        return cls(at, Counter(task.app for task in running), instances=instances)
+        defined = tuple(MarathonApp.of(app) for app in apps if app["id"] in docker)
+        return cls(at, Counter(task.app for task in running), instances=instances, apps=defined)
+
+    def excusing(self, apps: Iterable[str]) -> MarathonTasks:
+        """Return a copy in which these apps need no task."""
+        return replace(self, instances={**self.instances, **dict.fromkeys(apps, 0)})
 
     def lacking(self, expected: Mapping[str, int]) -> str:
         """Describe the apps that run fewer tasks than `expected`, unless they were scaled down; empty if none does."""
@@ -108,20 +115,36 @@ class DockerSnapshot:
 
         This covers restarts by earlier runs too. Once it holds, the host's list of awaited containers is removed.
         """
+        outcome, missing = self._check_recovery(hosts, host)
+        if not missing:
+            return outcome
+        text = f"Docker on {host.name} works, but a task cannot start: {'; '.join(item.text for item in missing)}"
+        return CheckOutcome(False, text, hint=missing[0].hint, final=True, keeps_hint=True)
+
+    def _check_recovery(self, hosts: Hosts, host: HostParameters) -> tuple[CheckOutcome, list[MissingImage]]:
+        """Check the recovery of a host. If it lacks only tasks whose image is gone, pass, and return those images."""
         own = hosts.only(host.name)
         now = daemon_states(own)[host.name]
-        outcome = self.compare(host, now, cache(lambda: MarathonTasks.ask(hosts.site)))
+        ask = cache(lambda: MarathonTasks.ask(hosts.site))
+        outcome = self.compare(host, now, ask)
         if outcome.holds and now.awaited is not None and hosts.mode is Mode.APPLY:
             require_fresh_facts()
             own.selected().run_checked(FORGET)
-        return outcome
+        if outcome.holds or not now.version or not hosts.site.having("registry"):
+            return outcome, []
+        tasks = ask()
+        short = (app for app in tasks.apps if tasks.running.get(app.id, 0) < app.instances)
+        missing = [item for item in find_missing_images(hosts.site, short) if item.is_certain]
+        excused = self.compare(host, now, lambda: tasks.excusing(item.app for item in missing))
+        return (excused, missing) if excused.holds else (outcome, [])
 
     def works(self, hosts: Hosts, host: HostParameters) -> CheckOutcome:
-        """Check that a host has recovered after a rollback: `recovered`, but without tasks if Marathon was silent
-        before.
+        """Check that Docker does its job on a host, which decides on a rollback.
+
+        Unlike `recovered`, it needs no task whose image has left the registry, and none if Marathon was silent before.
         """
         if not self.tasks.problem:
-            return self.recovered(hosts, host)
+            return self._check_recovery(hosts, host)[0]
         now = daemon_states(hosts.only(host.name))[host.name]
         return DockerSnapshot(self.daemons)._check_against_snapshot(host, now, MarathonTasks)
 

@@ -22,6 +22,7 @@ from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, daemon_states
 from runbook.services.docker.workload import REMEMBER
 from runbook.services.guarding.step import JudgedStep
+from runbook.services.marathon.apps import next_start
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.daemon.checks import Instances, can_spare
@@ -94,6 +95,9 @@ class _Rules(ABC):
                 return Counter(task.app for task in map(MarathonTask.of, client.tasks()) if task.may_run)
         except RunbookError:
             return {}
+
+    def require_successors(self, host: str, change: Change) -> None:
+        next_start.require_successors(self.site, host, change)
 
     @abstractmethod
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:

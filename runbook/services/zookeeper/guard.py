@@ -13,6 +13,7 @@ from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data
+from runbook.services.zookeeper.peers import can_rejoin
 from runbook.services.zookeeper.running import (
     RunningMember,
     ensemble_of,
@@ -22,7 +23,7 @@ from runbook.services.zookeeper.running import (
 )
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_on
-from runbook.steps.services import pending_paths
+from runbook.steps.services import interrupts, pending_paths
 
 FILES_FIRST = "first apply section"
 """The beginning of the hint for a member that lacks what an earlier section writes. That needs no diagnosis."""
@@ -52,6 +53,8 @@ class MemberGuard:
             return (replace(spared, probe=lambda: self._can_roll_back(host)),)
         if not starts:
             return *no_deployment, spared
+        if interrupts(change):
+            spared = replace(spared, probe=lambda: self._can_restart(host))
         member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
         return *no_deployment, member, spared
 
@@ -135,6 +138,13 @@ class MemberGuard:
         spared = ensemble.can_spare(host)
         if spared.holds and starts and not (kept := keeps_data(ensemble, host)).holds:
             return kept
+        return spared
+
+    def _can_restart(self, host: str) -> CheckOutcome:
+        """Check `can_spare`, and that the new process will get its connections to the other members."""
+        spared = self.can_spare(host, starts=True)
+        if spared.holds and not (rejoins := can_rejoin(self.site, host, self.hosts)).holds:
+            return rejoins
         return spared
 
     @property

@@ -2,10 +2,13 @@
 
 Not every healthy member has a snapshot: a fresh leader of 3.4.6 has none, nor has a standalone server. But a member of
 a quorum writes currentEpoch when it starts (QuorumPeer.loadDataBase), and each voter logs what clients write.
+A start loads the newest snapshot and replays the logs (FileTxnSnapLog.restore). Without logs, it silently returns to
+that snapshot.
 """
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Self
 
@@ -17,6 +20,8 @@ from runbook.services.zookeeper.member import HostMember, entries
 
 STARTING = 30.0
 """Seconds for which a process may not have written its first files."""
+_COUNTER = 0xFFFFFFFF
+"""The bits of a zxid that count the transactions of its epoch."""
 
 
 @dataclass(frozen=True)
@@ -41,8 +46,16 @@ class DataFileNames:
     def are_lost(self, answer: EnsembleMember) -> bool:
         """Return whether files are missing that the member must have written, given its mode and data (`answer`)."""
         kinds = {name.partition(".")[0] for name in self.names}
-        if answer.stats is None or "snapshot" in kinds:
+        if answer.stats is None:
             return False
+        if "snapshot" in kinds:
+            return "log" not in kinds and answer.mode != "observer" and self._are_older_than(answer.stats.zxid)
         if answer.mode != "standalone" and "currentEpoch" not in kinds:
             return True
         return answer.has_data and answer.mode != "observer" and "log" not in kinds
+
+    def _are_older_than(self, zxid: int) -> bool:
+        """Return whether the transaction `zxid` is in no snapshot. A new epoch alone is no transaction."""
+        matches = (re.match(r"snapshot\.([0-9a-f]+)", name) for name in self.names)
+        newest = max((int(match[1], 16) for match in matches if match), default=0)
+        return zxid > newest and bool(zxid & _COUNTER)

@@ -5,20 +5,18 @@ Only a connection that fails is evidence. The rules of both hosts then tell why 
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from runbook._util.wording import first
 from runbook.causes import Kind, KnownCause
-from runbook.facts import Found, HostFacts
-from runbook.facts.firewall import FilterRule, FilterRules, Packet
-from runbook.facts.names import NameAddresses
-from runbook.facts.reaching import ConnectionFault
+from runbook.facts import HostFacts
+from runbook.facts.firewall import FilterRule, Packet
 from runbook.findings import Finding
+from runbook.services.common.links import Link, address_of, find_blocked
 from runbook.services.common.rules.daemon import HostDaemon, daemon_rule
 from runbook.services.common.rules.ports import is_loopback, own_sockets
-from runbook.site import HostParameters, Role
+from runbook.site import Role
 
 BLOCKED = KnownCause(
     "daemon.blocked",
@@ -42,39 +40,6 @@ CALLERS = 5
 """The most hosts from which a daemon is tried."""
 
 
-@dataclass(frozen=True)
-class _Link:
-    """A connection from `caller` to a port of `called`; `packet` is its first."""
-
-    caller: HostFacts
-    called: HostFacts
-    packet: Packet
-
-    @property
-    def attempt(self) -> ConnectionFault:
-        return ConnectionFault(self.packet.destination, self.packet.destination_port)
-
-    @property
-    def error(self) -> str:
-        """Why the connection fails; empty if it works, or if the caller cannot be asked."""
-        answer = self.caller[self.attempt]
-        return answer.value if isinstance(answer, Found) else ""
-
-    def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule, str]]:
-        """Yield the host, the iptables rule and the command to bypass it, for each rule that blocks this link."""
-        reply = self.packet.reply
-        for host, chain, packet in (
-            (self.called, "INPUT", self.packet),
-            (self.caller, "OUTPUT", self.packet),
-            (self.called, "OUTPUT", reply),
-            (self.caller, "INPUT", reply),
-        ):
-            if isinstance(table := host[FilterRules()], Found):
-                yield from (
-                    (host, rule, _build_accept_command(chain, packet)) for rule in table.value.blocking(chain, packet)
-                )
-
-
 @daemon_rule("firewall between hosts", *CAUSES)
 def reachable(daemon: HostDaemon) -> Iterator[Finding]:
     """Yield a finding if hosts that need the daemon cannot connect to its client port."""
@@ -91,15 +56,16 @@ def obstacles(
     """
     listened = {socket.port for socket in own_sockets(daemon) if not is_loopback(socket)}
     connections = list(_list_connections(daemon, [port for port in ports if port in listened], callers))
+    if not connections:
+        return
+    # ZooKeeper opens its quorum port only as the leader, which any member may become.
+    unused = list(_list_connections(daemon, [port for port in ports if port not in listened], callers))
+    unused = [connection for connection in unused if any(connection.blocking_rules())]
     if only_filtered:
         connections = [connection for connection in connections if any(connection.blocking_rules())]
-    elif connections:
-        # ZooKeeper opens its quorum port only as the leader, which it cannot stay while that port is blocked.
-        to_closed_ports = _list_connections(daemon, [port for port in ports if port not in listened], callers)
-        connections += [connection for connection in to_closed_ports if any(connection.blocking_rules())]
-    for caller in dict.fromkeys(connection.caller for connection in connections):
-        caller.load(connection.attempt for connection in connections if connection.caller is caller)
+    blocked_links = find_blocked([*connections, *unused])
     failing = [connection for connection in connections if connection.error]
+    failing += [connection for connection in unused if connection in blocked_links]
     blocked: dict[HostFacts, dict[FilterRule, list[str]]] = {}
     unexplained = []
     for connection in failing:
@@ -128,7 +94,7 @@ def _describe_listening_place(daemon: HostDaemon, packet: Packet) -> str:
     return f"port {port}"
 
 
-def _list_connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role]) -> Iterator[_Link]:
+def _list_connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role]) -> Iterator[Link]:
     """Yield a link to each of `ports` from up to `CALLERS` other hosts with these roles. Nothing is opened."""
     others = dict.fromkeys(host for role in callers for host in daemon.site.having(role))
     own = daemon.site.host(daemon.host.name)
@@ -137,15 +103,7 @@ def _list_connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequenc
         caller = daemon.cluster.host(other.name)
         source, destination = address_of(daemon.host, other), address_of(caller, own)
         if source and destination:
-            yield from (_Link(caller, daemon.host, Packet(source, destination, port)) for port in ports)
-
-
-def address_of(asking: HostFacts, host: HostParameters) -> str:
-    """Return the IPv4 address of `host` as the host `asking` resolves it; empty if it cannot."""
-    if host.address.replace(".", "").isdigit():
-        return host.address
-    answer = asking[NameAddresses(host.address)]
-    return answer.value.addresses[0] if isinstance(answer, Found) else ""
+            yield from (Link(caller, daemon.host, Packet(source, destination, port)) for port in ports)
 
 
 def _build_blocked_finding(daemon: HostDaemon, host: HostFacts, rules: dict[FilterRule, list[str]]) -> Finding:
@@ -153,13 +111,3 @@ def _build_blocked_finding(daemon: HostDaemon, host: HostFacts, rules: dict[Filt
     evidence = f"iptables blocks {daemon.program}: {first([f'`{rule}`' for rule in rules], 2)}"
     commands = dict.fromkeys(command for exceptions in rules.values() for command in exceptions)
     return replace(BLOCKED.finding(host.name, evidence), command=" && ".join(commands))
-
-
-def _build_accept_command(chain: str, packet: Packet) -> str:
-    """Return the command that admits one host to one port of another, or the replies to that."""
-    match = ["-s", packet.source, "-d", packet.destination, "-p", "tcp"]
-    if packet.state == "NEW":
-        match += ["--dport", str(packet.destination_port)]
-    else:
-        match += ["--sport", str(packet.source_port), "!", "--syn"]
-    return shlex.join(["iptables", "-I", chain, *match, "-j", "ACCEPT"])

@@ -15,9 +15,11 @@ from functools import cached_property
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
+from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.marathon.apps.image_volumes import find_image_volumes
+from runbook.services.marathon.apps.next_start import require_image_at_start, require_images
 from runbook.services.marathon.definitions import App, app_id, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.site import Site
@@ -108,6 +110,21 @@ class AppTransition:
     def starts(self) -> bool:
         """Whether the change starts tasks."""
         return self._new.instances > 0 and (self.restarts or self._added_instances > 0)
+
+    @property
+    def successor(self) -> MarathonApp | None:
+        """The definition of the tasks that replace running ones; None if no running task is replaced."""
+        is_replaced = self.restarts and self.starts and any(task.runs for task in self._tasks)
+        return self._new if is_replaced else None
+
+    @property
+    def keeps_image(self) -> bool:
+        return self._new.image == self._old.image
+
+    def require_new_image(self, site: Site) -> Iterator[Precondition]:
+        """Yield the precondition that running tasks are replaced by another image only if the hosts get it."""
+        if self.successor and not self.keeps_image:
+            yield from require_image_at_start(site, self.successor)
 
     @property
     def ending(self) -> int:
@@ -284,7 +301,10 @@ def guarded(change: Change, site: Site, *transitions: AppTransition) -> Change:
 
     A change that has a gate keeps it. Only `move-app-data` replaces it, so that a standing approval of restarts never
     covers a move; the replaced gate still counts for the number of approvers.
+
+    Raises StepFailed if tasks would be restarted with an image that has left the registry.
     """
+    require_images(site, (item.successor for item in transitions if item.successor and item.keeps_image))
     concerned = [transition for transition in transitions if transition.gate]
     if not concerned:
         return change

@@ -159,7 +159,7 @@ class AppStep(ApiStep[Marathon, State]):
     def _require_startable(self, client: Marathon, transition: AppTransition) -> Sequence[Precondition]:
         if transition.desired is None or not transition.starts:
             return ()
-        return tuple(require_whole_data(self.site, client, transition.desired))
+        return (*require_whole_data(self.site, client, transition.desired), *transition.require_new_image(self.site))
 
     def _require_as_planned(self, transition: AppTransition, change: Change) -> Sequence[Precondition]:
         """Return a failing precondition if the change now concerns other data or tasks than planned."""

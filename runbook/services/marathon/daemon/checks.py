@@ -15,6 +15,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import permutations
 from typing import Any
 
 from kazoo.client import KazooClient
@@ -30,6 +31,7 @@ from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.http.client import join_failures
+from runbook.services.common.links import check_routes
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import InstanceView, Marathon
@@ -39,6 +41,7 @@ from runbook.services.marathon.daemon.log_causes import NEW_FRAMEWORK_ID
 from runbook.services.marathon.daemon.steps import flag_source, place_of
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.election import address_of
+from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
@@ -377,14 +380,29 @@ def join_times(site: Site) -> dict[str, float | None]:
 
 
 def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = None) -> CheckOutcome:
-    """Check that the instance on `host` may restart; if it leads, also that no running one has stalled (over SSH)."""
+    """Check that the instance on `host` may restart; if it leads, also that no running one has stalled (over SSH).
+
+    The connections that its new process needs are tried too.
+    """
     instances = instances or Instances.ask(hosts.site)
     running = hosts.only(*instances.answering, *instances.misled)
     if instances.leader == host.name:
         successors = stalls.none_stalled(running, lambda: join_times(hosts.site))
         if not successors.holds:
             return successors
-    return instances.can_spare(host.name)
+    spared = instances.can_spare(host.name)
+    if spared.holds and host.name in instances.answering and not (rejoins := _can_rejoin(hosts, host, instances)).holds:
+        return rejoins
+    return spared
+
+
+def _can_rejoin(hosts: Hosts, host: HostParameters, instances: Instances) -> CheckOutcome:
+    """Check that a new instance on `host` reaches ZooKeeper and the leading master, and the instances each other."""
+    pairs = permutations(instances.answering, 2)
+    routes = [(caller, called, hosts.site.on(called).marathon.api_port) for caller, called in pairs]
+    if master := MasterEnsemble.ask(hosts.site).leader:
+        routes.append((host.name, master, hosts.site.on(master).mesos.master.port))
+    return check_routes(hosts, routes, host.name)
 
 
 # the framework

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import permutations
 
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -14,13 +15,14 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption
+from runbook.services.common.links import check_routes
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.configuration import HostSettings, settings_in_place
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.checks import MasterEnsemble, catching_up
 from runbook.site import Site
 from runbook.site.as_found import found_flags
-from runbook.steps.services import starts
+from runbook.steps.services import interrupts, starts
 
 
 def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None) -> MasterEnsemble:
@@ -31,6 +33,22 @@ def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None)
     with connected(site, hosts) as reachable:
         standbys = reachable.only(*(ensemble.answering.keys() - {ensemble.leader}))
         return replace(ensemble, catching_up=catching_up(site, standbys))
+
+
+def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcome:
+    """Check that a new master on `host` reaches ZooKeeper, and the masters each other. Pass if `host` has none now.
+
+    If it leads, Marathon's hosts must also reach each master that may follow it.
+    """
+    with connected(site, hosts) as reachable:
+        ensemble = MasterEnsemble.ask(site, reachable)
+        if host not in ensemble.answering:
+            return CheckOutcome(True, f"{host} has no connection to lose")
+        pairs = list(permutations(ensemble.answering, 2))
+        if host == ensemble.leader:
+            pairs += [(caller.name, master) for caller in site.having("marathon") for master in ensemble.answering]
+        routes = [(caller, master, site.on(master).mesos.master.port) for caller, master in pairs]
+        return check_routes(reachable, routes, host)
 
 
 @dataclass(frozen=True)
@@ -52,7 +70,16 @@ class MasterGuard:
         spared = Precondition(f"the cluster can do without {host}", partial(self._check_can_spare, host))
         if change.is_rollback:
             return (replace(spared, probe=partial(self._check_rollback, host)),)
+        if interrupts(change):
+            spared = replace(spared, probe=partial(self._check_restart, host))
         return configured, *before_interruption(self.site, change), spared
+
+    def _check_restart(self, host: str) -> CheckOutcome:
+        """Check that the cluster can spare the master on `host`, and that its new process gets its connections."""
+        spared = self._check_can_spare(host)
+        if spared.holds and not (rejoins := can_rejoin(self.site, host, self.hosts)).holds:
+            return rejoins
+        return spared
 
     def _check_settings(self, host: str, change: Change) -> CheckOutcome:
         """Check that `host` has the role, keeps no other quorum in `as_found`, and has the master's files in place."""

@@ -17,7 +17,8 @@ from runbook.facts.firewall import Packet
 from runbook.facts.replies import HttpReply
 from runbook.facts.units import Unit
 from runbook.findings import Finding, Severity
-from runbook.services.common.rules.network import BLOCKED, address_of
+from runbook.services.common.links import address_of
+from runbook.services.common.rules.network import BLOCKED
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker.rules.daemon import syntax_error
 from runbook.services.docker.rules.published import blocked

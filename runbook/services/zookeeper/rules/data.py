@@ -106,7 +106,10 @@ def lost_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
         how += "files, take a backup, and do that on one at a time, the leader last"
     else:
         how = "take a backup now, and do not restart the member until the others have a quorum without it"
-    yield member.finding(GONE, f"{report.stores[0]} has no snapshot: the member serves from memory", how=how)
+    lack = f"{report.stores[0]} has no snapshot"
+    if any(name.startswith("snapshot.") for name in stored.names):
+        lack = f"{report.stores[-1]} has no transaction log"
+    yield member.finding(GONE, f"{lack}: the member serves from memory", how=how)
 
 
 @member_rule("data files", DAMAGED)

@@ -258,6 +258,16 @@ def test_a_blocked_port_that_the_daemon_opens_later_is_admitted_too() -> None:
     assert [f"--dport {port}" in finding.command for port in (8150, 2888, 2999)] == [True, True, False]
 
 
+@pytest.mark.parametrize(("target", "count"), [("REJECT --reject-with tcp-reset", 1), ("DROP", 0)])
+def test_a_port_without_a_listener_is_reported_if_a_rule_explains_its_refusal(target: str, count: int) -> None:
+    host = filtering(f"-A INPUT -p tcp -m tcp --dport 2888 -j {target}")
+    callers = dict.fromkeys(("node2", "node3"), filtering("", "Connection refused"))
+    cluster = ModelCluster(SITE, callers | {"node1": host})
+    daemon = MasterDaemon(cluster, cluster.host("node1"))
+    findings = obstacles(daemon, [8150, 2888], ["mesos_master"], only_filtered=True)
+    assert ["--dport 2888" in finding.command for finding in findings] == [True] * count
+
+
 def test_a_rule_on_the_calling_host_is_reported_there() -> None:
     findings = found(running(), filtering("-A OUTPUT -p tcp -m tcp --dport 8150 -j DROP", "no answer"))
     assert [(finding.id, finding.subject) for finding in findings] == [("daemon.blocked", f"node{n}") for n in (2, 3)]

@@ -91,7 +91,7 @@ def test_no_stop_counts_on_a_member_whose_files_cannot_be_read(monkeypatch: pyte
         ("follower", 100, "log.5", True),
         ("leader", 100, "currentEpoch", True),
         ("standalone", 100, "", True),
-        ("follower", 100, "currentEpoch snapshot.5", False),
+        ("follower", 100, "currentEpoch snapshot.5 log.6", False),
         ("leader", 4, "currentEpoch", False),
         ("leader", 100, "currentEpoch log.1", False),
         ("standalone", 4, "", False),
@@ -101,6 +101,22 @@ def test_no_stop_counts_on_a_member_whose_files_cannot_be_read(monkeypatch: pyte
 def test_a_fresh_member_needs_no_snapshot(mode: str, znodes: int, names: str, is_lost: bool) -> None:
     member = serving(mode)
     member = replace(member, stats=replace(member.stats, znodes=znodes))
+    assert DataFileNames(frozenset(names.split())).are_lost(member) is is_lost
+
+
+@pytest.mark.parametrize(
+    ("zxid", "names", "is_lost"),
+    [
+        (0x125, "snapshot.0 snapshot.bc", True),
+        (0x125, "snapshot.bc snapshot.125", False),
+        (0x125, "snapshot.bc log.be", False),
+        (0x300000000, "snapshot.200000007", False),
+        (0x300000001, "snapshot.200000007.gz", True),
+    ],
+)
+def test_transactions_after_the_last_snapshot_need_a_log(zxid: int, names: str, is_lost: bool) -> None:
+    member = serving("standalone")
+    member = replace(member, stats=replace(member.stats, zxid=zxid))
     assert DataFileNames(frozenset(names.split())).are_lost(member) is is_lost
 
 

@@ -1,0 +1,156 @@
+"""Connections between hosts, and the precondition that a restarted daemon can open those that it needs.
+
+A firewall that has lost a rule keeps the established connections. So a daemon works until its next start.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
+from runbook.facts import Found, HostFacts, Missing
+from runbook.facts.firewall import FilterRule, FilterRules, Packet
+from runbook.facts.names import NameAddresses
+from runbook.facts.reaching import ConnectionFault
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.connection import OPENING
+from runbook.site import HostParameters
+
+Route = tuple[str, str, int]
+"""The names of a calling and a called host, and the port."""
+
+_REFUSING = ("icmp-port-unreachable", "tcp-reset")
+"""The answers of REJECT that a caller cannot tell from a port without a listener (iptables-extensions(8))."""
+
+
+@dataclass(frozen=True)
+class Link:
+    """A connection from `caller` to a port of `called`; `packet` is its first."""
+
+    caller: HostFacts
+    called: HostFacts
+    packet: Packet
+
+    @property
+    def attempt(self) -> ConnectionFault:
+        return ConnectionFault(self.packet.destination, self.packet.destination_port)
+
+    @property
+    def error(self) -> str:
+        """Why the connection fails; empty if it works, or if the caller cannot be asked."""
+        answer = self.caller[self.attempt]
+        return answer.value if isinstance(answer, Found) else ""
+
+    def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule, str]]:
+        """Yield the host, the iptables rule and the command to bypass it, for each rule that blocks this link."""
+        reply = self.packet.reply
+        for host, chain, packet in (
+            (self.called, "INPUT", self.packet),
+            (self.caller, "OUTPUT", self.packet),
+            (self.called, "OUTPUT", reply),
+            (self.caller, "INPUT", reply),
+        ):
+            if isinstance(table := host[FilterRules()], Found):
+                yield from (
+                    (host, rule, _build_accept_command(chain, packet)) for rule in table.value.blocking(chain, packet)
+                )
+
+    @property
+    def is_refused(self) -> bool:
+        return "refused" in self.error
+
+    def __str__(self) -> str:
+        return f"{self.caller.name} cannot connect to port {self.packet.destination_port} of {self.called.name}"
+
+
+def find_blocked(links: Sequence[Link]) -> list[Link]:
+    """Try the links, and return those that would fail even if a daemon listened.
+
+    A refusal counts only if a rule of iptables explains it. A rule that also seems to block an open link has a
+    condition that was misjudged, and explains nothing.
+    """
+    run_concurrently(
+        lambda caller: caller.load(link.attempt for link in links if link.caller is caller),
+        dict.fromkeys(link.caller for link in links),
+        workers=OPENING,
+    )
+    failing = [link for link in links if link.error]
+    return [link for link in failing if not link.is_refused or _is_refused_by_rule(link, links)]
+
+
+def _is_refused_by_rule(link: Link, links: Sequence[Link]) -> bool:
+    refusing = {
+        (host, rule)
+        for host, rule, _ in link.blocking_rules()
+        if rule.target == "REJECT" and ("--reject-with" not in rule.words or rule.words[-1] in _REFUSING)
+    }
+    if not refusing:
+        return False
+    opened = (other for other in links if isinstance(other.caller[other.attempt], Missing))
+    return bool(refusing - {(host, rule) for other in opened for host, rule, _ in other.blocking_rules()})
+
+
+def list_links(hosts: Hosts, routes: Iterable[Route]) -> list[Link]:
+    """Return a link for each route between two hosts. Nothing is opened."""
+    known = {host.name for host in hosts.site.hosts}
+    routes = [route for route in dict.fromkeys(routes) if route[0] != route[1] and known.issuperset(route[:2])]
+    names = dict.fromkeys(name for caller, called, _ in routes for name in (caller, called))
+    readings = {name: hosts.reading(name) for name in names}
+    links = []
+    for caller, called, port in routes:
+        source = address_of(readings[called], hosts.site.host(caller))
+        destination = address_of(readings[caller], hosts.site.host(called))
+        if source and destination:
+            links.append(Link(readings[caller], readings[called], Packet(source, destination, port)))
+    return links
+
+
+def check_routes(hosts: Hosts, routes: Collection[Route], client: str) -> CheckOutcome:
+    """Check that none of `routes` is blocked, and that the host `client` reaches a member of ZooKeeper."""
+    site = hosts.site
+    members = [member.name for member in site.having("zookeeper")]
+    to_zookeeper = [(client, member, site.zookeeper.client_port) for member in members]
+    blocked = find_blocked(list_links(hosts, [*routes, *to_zookeeper]))
+    needed = [link for link in blocked if link.packet.destination_port != site.zookeeper.client_port]
+    if members and len(blocked) - len(needed) == len(members):
+        return judge_blocked(blocked)
+    return judge_blocked(needed)
+
+
+def judge_blocked(blocked: Sequence[Link]) -> CheckOutcome:
+    """Return the outcome for a restart that needs these blocked links, with the commands that open them."""
+    if not blocked:
+        return CheckOutcome(True, "no connection that the new process needs is blocked")
+    commands: dict[str, dict[str, None]] = {}
+    for link in blocked:
+        for host, _, command in link.blocking_rules():
+            commands.setdefault(host.name, {})[command] = None
+    hint = "open these ports, also in the saved rules: "
+    hint += "; ".join(f"on {host}, run `{' && '.join(own)}`" for host, own in commands.items()) or (
+        "look at nftables, the routes, and firewalls between the hosts"
+    )
+    faults = first([f"{link} ({link.error})" for link in blocked], 4)
+    # A lost packet looks like a firewall, so only a rule makes the outcome final.
+    return CheckOutcome(False, f"a new process may not rejoin: {faults}", hint=hint, final=bool(commands))
+
+
+def address_of(asking: HostFacts, host: HostParameters) -> str:
+    """Return the IPv4 address of `host` as the host `asking` resolves it; empty if it cannot."""
+    if host.address.replace(".", "").isdigit():
+        return host.address
+    answer = asking[NameAddresses(host.address)]
+    return answer.value.addresses[0] if isinstance(answer, Found) else ""
+
+
+def _build_accept_command(chain: str, packet: Packet) -> str:
+    """Return the command that admits one host to one port of another, or the replies to that."""
+    match = ["-s", packet.source, "-d", packet.destination, "-p", "tcp"]
+    if packet.state == "NEW":
+        match += ["--dport", str(packet.destination_port)]
+    else:
+        match += ["--sport", str(packet.source_port), "!", "--syn"]
+    return shlex.join(["iptables", "-I", chain, *match, "-j", "ACCEPT"])

@@ -1,0 +1,40 @@
+"""Whether a restarted member gets its connections to the others.
+
+Of two members, the one with the higher id connects to the other's election port (QuorumCnxManager.java). All connect
+to the quorum port of the leader, which any voter may become during a rolling restart.
+"""
+
+from __future__ import annotations
+
+from itertools import permutations
+
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.configured import connected
+from runbook.services.common.links import Route, find_blocked, judge_blocked, list_links
+from runbook.services.zookeeper.checks import Ensemble
+from runbook.site import Site
+
+
+def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcome:
+    """Connect between the serving members, and check that their peer ports are open. Pass if `host` does not serve."""
+    ensemble = Ensemble.ask(site)
+    serving = [member for member in ensemble.members if member.mode in ("leader", "follower", "observer")]
+    if all(member.host != host for member in serving):
+        return CheckOutcome(True, f"{host} has no connection to lose")
+    routes: list[Route] = []
+    for caller, called in permutations(serving, 2):
+        if caller.votes or called.votes:
+            routes.append((caller.host, called.host, site.zookeeper.election_port))
+        if called.votes:
+            routes.append((caller.host, called.host, site.zookeeper.quorum_port))
+    with connected(site, hosts) as reachable:
+        links = list_links(reachable, routes)
+        if blocked := find_blocked(links):
+            return judge_blocked(blocked)
+    elections = [link for link in links if link.packet.destination_port == site.zookeeper.election_port]
+    deaf = {link.called.name: link for link in elections if link.is_refused}
+    if deaf and host not in deaf:  # the listener of 3.4.6 ends after three errors, and only a restart brings it back
+        text = f"a new process may not rejoin: {'; '.join(f'{link} ({link.error})' for link in deaf.values())}"
+        return CheckOutcome(False, text, hint=f"open that port, or first restart ZooKeeper on {', '.join(deaf)}")
+    return judge_blocked([])
