@@ -72,7 +72,7 @@ class Tunnel:
             if not reused or self.is_open:
                 raise
             channel = self._open_channel(address, port, timeout)  # the connection broke while it was idle
-        return _bridge_to_socket(channel, self.name, timeout)
+        return bridge_to_socket(channel, self.name, timeout)
 
     def close(self) -> None:
         """Close the SSH connection, and with it all connections that it carries."""
@@ -155,7 +155,7 @@ class _NearEnd(socket.socket):
             raise ConnectionResetError(errno.ECONNRESET, self.broken)
 
 
-def _bridge_to_socket(channel: paramiko.Channel, name: str, timeout: float) -> socket.socket:
+def bridge_to_socket(channel: paramiko.Channel, name: str, timeout: float) -> socket.socket:
     """Return a socket whose bytes two threads copy to and from a channel, until either side closes."""
     first, far = socket.socketpair()
     near = _NearEnd(fileno=first.detach())

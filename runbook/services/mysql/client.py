@@ -33,7 +33,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.remote.hosts import Output
-from runbook.remote.ssh.routes import open_connection
+from runbook.remote.ssh.routes import Opener, open_connection
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.secrets import Secret
 from runbook.site import Site
@@ -110,12 +110,16 @@ class MySqlSession:
 
 @dataclass(frozen=True)
 class MySqlServer:
-    """A server at an address; messages call it `name`. `patience`: the seconds to wait for an answer."""
+    """A server at an address; messages call it `name`. `patience`: the seconds to wait for an answer.
+
+    `opener` makes the connection, if it does not begin at this machine.
+    """
 
     host: str
     port: int
     name: str = "mysql"
     patience: float = ANSWER_TIMEOUT
+    opener: Opener | None = field(default=None, compare=False, repr=False)
 
     @contextmanager
     def session(self, account: Account, database: str | None = None) -> Iterator[MySqlSession]:
@@ -158,7 +162,7 @@ class MySqlServer:
             defer_connect=True,
         )
         try:
-            sock = open_connection(self.host, self.port, CONNECT_TIMEOUT)
+            sock = (self.opener or open_connection)(self.host, self.port, CONNECT_TIMEOUT)
         except TimeoutError:
             raise
         except OSError as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import pandas as pd
 
@@ -18,6 +19,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, AppDifference, tied_to
 from runbook.services.mysql import logins
 from runbook.services.mysql.host import DataHost
+from runbook.services.mysql.host_cache import has_tcp_check
 from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
 from runbook.services.mysql.steps import data_host, secrets_directory
@@ -56,6 +58,9 @@ class DeployedMySql(DeployedApp):
         hostname = "" if self.site.mysql.definition else tied_to(self.app)  # a definition may name another slave
         met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, hostname).outcome(), PATIENCE)
         conditions = [met, logins.precondition(self.site), *super().preconditions(client, change)]
+        if has_tcp_check(self.app) and not has_tcp_check(client.find(self.name) or {}):
+            tolerates = partial(logins.tolerates_health_check, self.site, self.app)
+            conditions.append(Precondition("MySQL does not count health checks as errors", tolerates, 0))
         if data_host(self.site).read_only and self.site.improvements.mysql_password_files:
             conditions.append(
                 Precondition("the read-only host has MySQL's password files", self._check_password_files, 0)

@@ -6,7 +6,10 @@ The image sets users and passwords only in an empty data directory, so no restar
 from __future__ import annotations
 
 import hashlib
+import json
 import re
+from collections.abc import Mapping
+from typing import Any
 
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -16,6 +19,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import placed_tasks
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
+from runbook.services.mysql.host_cache import STOP_COUNTING, VARIABLES, count_allowed_errors
 from runbook.services.mysql.prerequisites import PATIENCE
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
@@ -57,6 +61,27 @@ def not_refused(site: Site) -> CheckOutcome:
     if Account.of_app(site).user == "root":
         return CheckOutcome(True, f"root logs in at {place}")
     return CheckOutcome(True, f"root and {site.mysql.user} log in at {place}")
+
+
+def tolerates_health_check(site: Site, app: Mapping[str, Any]) -> CheckOutcome:
+    """Check that the running server would not block a host for TCP health checks, once it runs as `app`.
+
+    Also holds if no server works; the daily check then asks the new one. Raises ServiceError if Marathon is silent.
+    """
+    if re.search(r"--skip.name.resolve(?!=(0|off|false))|--skip.host.cache", json.dumps(app), re.IGNORECASE):
+        return CheckOutcome(True, "its command turns the host cache off")
+    place = _find_server_on_data(site)
+    if place is None:
+        return CheckOutcome(True, "no server runs that could be asked")
+    try:
+        with place.server(site).session(Account.root(site)) as session:
+            limit = count_allowed_errors({row[0]: row[1] for row in session.rows(VARIABLES)})
+    except ServiceError as error:  # `not_refused` refuses if it may be working
+        return CheckOutcome(True, f"the server does not work, so it was not asked: {error.message}")
+    if not limit:
+        return CheckOutcome(True, "the server does not count them")
+    text = f"skip_name_resolve is off, so {limit} health checks block all clients on the host of Marathon's leader"
+    return CheckOutcome(False, text, hint=STOP_COUNTING, final=True)
 
 
 def list_other_passwords(site: Site, place: Placement) -> list[str]:

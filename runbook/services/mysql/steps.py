@@ -15,7 +15,7 @@
 - A health check reports when the server listens. It never causes a kill: no other host could run the server, a
   kill during InnoDB's recovery restarts the recovery, and the fault may be in Marathon's own network. The server counts
   each connection that closes without a login as an error of the checking host; the image's `skip-name-resolve` keeps
-  the server from blocking that host.
+  the server from blocking that host. The check is not added to a running server without it (`logins.py`).
 
 Sources: Marathon 1.1's documentation, 'Constraints', 'Health Checks', 'Docker Containers'; docker-entrypoint.sh of
 docker-library/mysql (4dd3313 added `_FILE`; 5b1a6a2 put the script into PATH): it reads `MYSQL_*` only if the data

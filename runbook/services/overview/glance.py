@@ -12,7 +12,7 @@ from typing import TypeVar
 from runbook.causes import ClusterReading, Kind
 from runbook.errors import RunbookError
 from runbook.facts import Fact, FactAnswer, HostFacts, Unknown
-from runbook.facts.containers import RunningContainers
+from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.disks import Disk
 from runbook.facts.docker import SETTINGS, DockerInfo
 from runbook.facts.fact import AnyFact
@@ -26,11 +26,12 @@ from runbook.findings import Finding
 from runbook.remote.engine import host_note
 from runbook.rollout.locks.holder import HOST_FILE
 from runbook.services.common.machines import is_numeric
+from runbook.services.docker.rules.bridged import plan_registry_request
 from runbook.services.docker.rules.network import bridge_faults, has_nat, lost_chains
 from runbook.services.docker.rules.storage import pool
 from runbook.services.marathon.rules.containers import docker_tasks
 from runbook.services.overview.rules import disks, kernel, network
-from runbook.services.overview.rules.directories import mysql_directory
+from runbook.services.overview.rules.directories import mysql_directory, written_directories
 from runbook.services.zookeeper.config import ZooCfg, zoo_cfg_path
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Site
@@ -53,7 +54,7 @@ _FILES = (
 
 
 class _CheapFacts(HostFacts):
-    """A view of a host that reads only the given facts and its disks. Any other fact is `Unknown`."""
+    """A view of a host that reads only the given facts, its containers and its disks. Any other fact is `Unknown`."""
 
     def __init__(self, host: HostFacts, facts: Iterable[AnyFact]) -> None:
         super().__init__(host._fetch, host.name)
@@ -68,7 +69,7 @@ class _CheapFacts(HostFacts):
         self._host.load(filter(self._is_included, facts))
 
     def _is_included(self, fact: AnyFact) -> bool:
-        return isinstance(fact, Disk) or fact in self._facts
+        return isinstance(fact, Disk | InspectedContainer) or fact in self._facts
 
 
 def is_suspect(cluster: ClusterReading, name: str) -> bool:
@@ -84,11 +85,15 @@ def signs(cluster: ClusterReading, name: str) -> Iterator[str]:
     site = cluster.site.on(name)
     roles = site.host(name).roles
     host = _CheapFacts(cluster.host(name), _list_cheap_facts(site, name))
+    requests = list(_list_http_requests(site, name))
+    if {"docker", "mesos_slave"} <= set(roles) and (planned := plan_registry_request(site, cluster.host(name))):
+        requests.append(planned[1])
+        cluster.host(name).load([planned[1], *map(Disk, written_directories(site, host))])  # one round trip
     yield from _find_rule_signs(cluster, host)
     yield from _find_process_signs(site, host)
     yield from _find_directory_signs(site, host)
-    for request in _list_http_requests(site, name):
-        reply = host.need(request)
+    for request in requests:
+        reply = cluster.host(name).need(request)
         if not reply.answered or " 50" in reply.line:
             yield f"port {request.port}: {reply}"
     if "docker" in roles:

@@ -9,9 +9,9 @@ from typing import Any
 from runbook._util.wording import first, plural
 from runbook.causes import ClusterReading
 from runbook.errors import RunbookError, SecretError, ServiceError
-from runbook.findings import Severity
+from runbook.findings import Finding, Severity
 from runbook.secrets import mask
-from runbook.services.marathon.apps.completeness import app_state
+from runbook.services.marathon.apps.completeness import app_state, has_just_failed
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.daemon.framework import FrameworkStanding
 from runbook.services.marathon.definitions import app_id
@@ -36,6 +36,7 @@ from runbook.site import Site
 
 NAMED = 5
 """How many hosts or apps a summary names."""
+DYING = "keeps dying"
 WELL = ("leader", "follower", "observer", "standalone", "standby", "active", "running", "suspended")
 
 
@@ -121,9 +122,26 @@ def ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
     """Ask Marathon, and yield its row and that of the apps, which is unknown if they cannot be listed."""
     yield _add_framework_problem(marathon_status(instance_views(cluster)), cluster)
     try:
-        yield apps_status(listed_apps(cluster), declared_instances(cluster.site))
+        yield _add_dying_apps(apps_status(listed_apps(cluster), declared_instances(cluster.site)), cluster)
     except ServiceError as error:
         yield _build_unknown_row("apps", error.message)
+
+
+def _add_dying_apps(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+    """Return the row of the apps as at least a warning if one keeps dying. Marathon's counts hide that."""
+    if not any(has_just_failed(app, cluster.time) for app in listed_apps(cluster)):
+        return status
+    from runbook.services.marathon.rules.scheduling import dying  # its imports would slow a healthy `status`
+
+    try:
+        names = [item.subject for item in dying.function(cluster) if isinstance(item, Finding)]
+    except RunbookError:
+        return replace(status, summary=f"{status.summary}; their failed tasks could not be counted")
+    if not names:
+        return status
+    summary = f"{status.summary}; {first([f'{name}: {DYING}' for name in names], NAMED)}"
+    state = Severity.WARNING if status.state is Severity.OK else status.state
+    return replace(status, state=state, summary=summary, members={**status.members, **dict.fromkeys(names, DYING)})
 
 
 def _add_framework_problem(status: PartStatus, cluster: ClusterReading) -> PartStatus:

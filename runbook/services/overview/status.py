@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from runbook._util.concurrency import run_concurrently
@@ -121,7 +122,7 @@ def _read_status(cluster: ClusterReading, without: Collection[str], *, explain: 
     # These import rules and SSH, which a program that only judges answers does not need.
     from runbook.services.overview.mysql_row import ask_mysql
     from runbook.services.overview.open_changes import find_running_apply
-    from runbook.services.overview.vitals import Vitals
+    from runbook.services.overview.vitals import Vitals, select_hosts_to_read
 
     site = cluster.site
     asks: list[Ask] = [ask for role, ask in _ASKS.items() if site.having(role)]
@@ -136,7 +137,7 @@ def _read_status(cluster: ClusterReading, without: Collection[str], *, explain: 
         return parts
 
     if "mysql" not in without:
-        asks.append(ask_mysql)
+        asks.append(partial(ask_mysql, hosts=() if "hosts" in without else select_hosts_to_read(site)))
     with ThreadPoolExecutor(1, thread_name_prefix="vitals") as pool:
         reading = None if "hosts" in without else pool.submit(Vitals.ask, cluster)
         answers = run_concurrently(parts_of, asks)

@@ -14,6 +14,7 @@ from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.rules import limits, starting
 from runbook.services.common.rules.daemon import DockerDaemon
+from runbook.services.docker.rules import bridged
 from runbook.services.docker.rules import daemon as docker
 from runbook.services.docker.rules import network as docker_network
 from runbook.services.docker.rules import storage as docker_storage
@@ -35,7 +36,7 @@ VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
     "masters": (mesos.of_master,),
     "slaves": (limits.suspended(SlaveDaemon), mesos.of_slave),
     "apps": (tasks.of_tasks, tasks.suspended),
-    "registry": (registry.writes, registry_clients.trust, registry_clients.way, web_ui.lists),
+    "registry": (registry.writes, registry_clients.trust, registry_clients.way, bridged.to_registry, web_ui.lists),
     "MySQL": (mysql.data,),
     "hosts": (
         *(access.answers, disks.known_disks, disks.room, disks.writable, disks.mounted),

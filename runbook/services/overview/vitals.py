@@ -20,6 +20,7 @@ from runbook.facts import FactUnknown
 from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
 from runbook.secrets import mask
+from runbook.services.docker.rules.defaults import not_reached
 from runbook.services.overview.glance import is_suspect
 from runbook.services.overview.open_changes import OpenChanges
 from runbook.services.overview.parts import NAMED, PartStatus
@@ -37,6 +38,7 @@ class Vitals:
 
     `unfinished` describes the damaged state files of these hosts, and `open_changes` has the content of the others.
     `failed` names the hosts that could not be read. `workers` counts those of a large cluster that are not read.
+    `notes` name the containers that a setting of Docker has not reached. That is no fault.
     """
 
     faults: Mapping[str, Sequence[Finding]]
@@ -46,11 +48,12 @@ class Vitals:
     failed: Sequence[str] = ()
     open_changes: Sequence[OpenChanges] = ()
     workers: int = 0
+    notes: Sequence[str] = ()
 
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
         """Read the hosts. Raises nothing."""
-        names = _select_hosts_to_read(cluster.site)
+        names = select_hosts_to_read(cluster.site)
         suspicions = run_concurrently(partial(is_suspect, cluster), names)
         failures = {name: failure for name in names if (failure := _explain_failed_login(cluster, name))}
         suspects = [name for name in compress(names, suspicions) if name not in failures]
@@ -73,7 +76,9 @@ class Vitals:
                 not_seen.append(f"unfinished changes of {name}: {mask(error.cause)}")
             except RunbookError as error:
                 damaged.append(f"{name}: {mask(error.message)}")
-        return cls(faults, read, not_seen, damaged, list(failures), open_changes, len(cluster.site.hosts) - len(names))
+        workers = len(cluster.site.hosts) - len(names)
+        notes = [note for name in read for note in _note_unreached_containers(cluster, name)]
+        return cls(faults, read, not_seen, damaged, list(failures), open_changes, workers, notes)
 
     def added_to(self, parts: Sequence[PartStatus], running: str | None = None) -> tuple[PartStatus, ...]:
         """Return the rows of the services with their faults, and one for the hosts if any was read.
@@ -98,6 +103,8 @@ class Vitals:
         summary = f"{len(self.read)} read over SSH"
         if self.workers:
             summary += f"; the daily check reads the {plural(self.workers, 'host')} that only run tasks"
+        if self.notes:
+            summary += f"; {first(list(self.notes), 1)}"
         if not self.failed:
             return PartStatus(HOSTS, Severity.OK, summary, members)
         summary += f"; not read: {first(list(self.failed), NAMED)}"
@@ -116,6 +123,17 @@ class Vitals:
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
 
 
+def _note_unreached_containers(cluster: ClusterReading, name: str) -> list[str]:
+    """Return a line for a host's containers that lack a setting of Docker. `glance` has read the facts."""
+    if "docker" not in cluster.site.host(name).roles:
+        return []
+    try:
+        items = list(not_reached.function(cluster, cluster.host(name)))
+    except RunbookError:  # the vital rules report a silent Docker
+        return []
+    return [f"{name}: {item.evidence}" for item in items if isinstance(item, Finding)]
+
+
 def _explain_failed_login(cluster: ClusterReading, name: str) -> str:
     """Return why a host cannot be read; empty if it can."""
     try:
@@ -127,7 +145,7 @@ def _explain_failed_login(cluster: ClusterReading, name: str) -> str:
     return ""
 
 
-def _select_hosts_to_read(site: Site) -> list[str]:
+def select_hosts_to_read(site: Site) -> list[str]:
     """Return all hosts of a small cluster, and of a large one those on which others depend."""
     if sum(map(only_runs_tasks, site.hosts)) <= WORKERS_EXAMINED:
         return [host.name for host in site.hosts]

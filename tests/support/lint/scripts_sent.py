@@ -61,7 +61,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.probes import timed
-from runbook.remote.ssh import relay
+from runbook.remote.ssh import relay, vantage
 from runbook.remote.ssh.full_disks import measure_script
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.login import Login
@@ -607,6 +607,7 @@ def collected() -> dict[str, str]:
     with patch("runbook.steps.images.archived", return_value={"a:1": ID, "b:1": ID}):
         image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)
         made["probe of an archive with two tags"] = question(image.probe())
+    made["connection from a container"] = vantage.connection_script(7, "192.0.2.1", 3306)
     made["sudo"] = SUDO_TEXT
     made["lock of the cluster"] = host_lock.build_script(Holder("ann@desk", "record", 1, "then"), MARKER)
     made |= _streamed_data(site()) | _of_rollback(site()) | dict(_of_software())

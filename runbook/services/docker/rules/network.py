@@ -59,7 +59,7 @@ BRIDGE_GONE = KnownCause(
 )
 
 
-def _read_network_options(host: HostFacts) -> Mapping[str, str] | None:
+def read_network_options(host: HostFacts) -> Mapping[str, str] | None:
     """Return the options of a Docker that has finished its start and has a bridge; otherwise None."""
     host.load([DockerInfo(), FileText(SETTINGS)])
     daemon = docker_daemon(host)
@@ -74,7 +74,7 @@ def _read_network_options(host: HostFacts) -> Mapping[str, str] | None:
 def chains(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the tables in which nothing leads to Docker's chains any more, as after a reload of the firewall."""
     host.load([FilterRules(), NatRules()])
-    settings = _read_network_options(host)
+    settings = read_network_options(host)
     if settings is None or settings.get("--iptables", "").lower() == "false":
         return
     if lacking := lost_chains(host):
@@ -97,7 +97,7 @@ def lost_chains(host: HostFacts) -> list[str]:
 def masquerading(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find running containers on Docker's bridge whose addresses no rule translates, whoever writes the rules."""
     host.load([NatRules(), RunningContainers()])
-    settings = _read_network_options(host)
+    settings = read_network_options(host)
     if settings is None or settings.get("--ip-masq", "").lower() == "false":
         return
     table = host.value(NatRules())
@@ -126,7 +126,7 @@ def has_nat(cluster: ClusterReading, host: HostFacts, table: FilterTable, source
 def bridge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find a bridge that is down or has no address. One without containers has no carrier, which is no fault."""
     host.load([Interfaces()])
-    settings = _read_network_options(host)
+    settings = read_network_options(host)
     if settings is None:
         return
     yield from bridge_faults(host, settings.get("--bridge") or "docker0")

@@ -6,12 +6,14 @@ from collections.abc import Callable, Collection
 from typing import TypeVar
 
 from runbook._util.concurrency import poll
-from runbook.services.marathon.model import AnyApp, MarathonApp
+from runbook.services.marathon.model import AnyApp, MarathonApp, seconds
 
 Apps = TypeVar("Apps", bound=Collection[AnyApp])
 
 LONGEST_WAIT = 120.0
 """The most seconds to wait for the next health check."""
+SHORT_LIFE = 300.0
+"""The most seconds that the tasks of an app run, if it keeps dying."""
 
 
 def is_complete(app: AnyApp) -> bool:
@@ -48,6 +50,12 @@ def app_state(app: AnyApp) -> str:
     return "running" if is_complete(app) else "health unknown"
 
 
+def has_just_failed(app: AnyApp, now: float) -> bool:
+    """Return whether a task of a listed app has failed so recently that the app may keep dying."""
+    failure = MarathonApp.of(app).raw.get("lastTaskFailure") or {}
+    return now - (seconds(failure.get("timestamp")) or 0.0) <= 2 * SHORT_LIFE
+
+
 def task_counts(app: AnyApp) -> str:
     """Return the numbers behind `app_state`, such as `2 of 2 running, 2 of earlier versions, deploying`."""
     app = MarathonApp.of(app)
@@ -80,5 +88,5 @@ def with_known_health(apps: Apps, read: Callable[[], Apps]) -> Apps:
     intervals = [check.interval for app in waiting for check in app.health_checks]
     if not intervals:
         return apps
-    seconds = min(max(intervals) * 1.25, LONGEST_WAIT)
-    return poll(read, until=lambda apps: not any(map(awaits_health_check, apps)), seconds=seconds, interval=1.0)
+    timeout = min(max(intervals) * 1.25, LONGEST_WAIT)
+    return poll(read, until=lambda apps: not any(map(awaits_health_check, apps)), seconds=timeout, interval=1.0)

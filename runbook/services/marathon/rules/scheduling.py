@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
+from statistics import median
 
 from runbook._util.wording import first, plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
@@ -13,6 +14,7 @@ from runbook.causes.thresholds import Thresholds, share_of
 from runbook.facts import HostFacts
 from runbook.findings import Finding, Severity
 from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.completeness import SHORT_LIFE, app_state, has_just_failed
 from runbook.services.marathon.apps.drill_kills import was_ended_by_restart, was_killed_by_drill
 from runbook.services.marathon.apps.stranded import STRANDED, stranded_tasks
 from runbook.services.marathon.definitions import app_of_task
@@ -54,6 +56,17 @@ REPEATED = KnownCause(
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )
+KEEPS_DYING = replace(
+    REPEATED,
+    id="app.keeps-dying",
+    cause="an app runs, but its tasks keep dying",
+    kind=Kind.EFFECT,
+    severity=Severity.PROBLEM,
+)
+DEATHS = 3
+"""So many tasks must have died, each begun after the end of the last. One event can end all instances of an app."""
+_RELAUNCH = 30.0
+"""Seconds that the start of a task and the report of its end may take."""
 
 
 @cluster_rule(Area.SLAVES, "spare capacity", TOO_FULL, foresees=True)
@@ -150,6 +163,49 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
             continue
         failure = last_failure(cluster, app, 0, reads_host=position < SANDBOXES)
         yield replace(REPEATED.finding(app.id, f"{evidence} {failure.evidence}"), hint=failure.hint, measure=len(tasks))
+
+
+@cluster_rule(Area.APPS, "dying tasks", KEEPS_DYING)
+def dying(cluster: ClusterReading) -> Iterator[Finding]:
+    """Find the apps that have all their tasks at this moment, but only because Marathon keeps replacing them."""
+    apps = {
+        app.id: app for app in _list_apps(cluster) if app_state(app) == "running" and has_just_failed(app, cluster.time)
+    }
+    if not apps:
+        return
+    failed: dict[str, list[TaskRecord]] = defaultdict(list)
+    for framework in leader_state(cluster).frameworks:
+        for task in framework.completed_tasks:
+            if task.state == "TASK_FAILED" and not _was_corrected(task, apps):
+                failed[app_of_task(task.id) or ""].append(task)
+    for position, app in enumerate(app for app in apps.values() if _measure_short_lives(failed[app.id], cluster.time)):
+        ended_by_runbook = _find_ended_by_runbook(cluster, failed[app.id])
+        if lives := _measure_short_lives(
+            [task for task in failed[app.id] if task not in ended_by_runbook], cluster.time
+        ):
+            failure = last_failure(cluster, app, 0, reads_host=position < SANDBOXES)
+            evidence = f"{len(lives)} tasks in a row failed after about {median(lives):.0f} s: {failure.evidence}"
+            yield replace(KEEPS_DYING.finding(app.id, evidence, involves=failure.involves), hint=failure.hint)
+
+
+def _measure_short_lives(failed: Iterable[TaskRecord], now: float) -> list[float]:
+    """Return for how many seconds each task ran in the latest series of early failures; none if that is over.
+
+    It is over once the app has run for twice as long as those tasks did.
+    """
+    spans = sorted(((task.ended, task.started) for task in failed if task.started and task.ended), reverse=True)
+    lives: list[float] = []
+    successor = now
+    for ended, started in spans:
+        if lives and ended > successor:  # it ran beside a task of the series
+            continue
+        if ended - started > SHORT_LIFE or successor - ended > 2 * SHORT_LIFE:
+            break
+        lives.append(ended - started)
+        successor = started
+    if len(lives) < DEATHS or now - spans[0][0] > 2 * median(lives[:DEATHS]) + _RELAUNCH:
+        return []
+    return lives
 
 
 def _was_corrected(task: TaskRecord, apps: Mapping[str, MarathonApp]) -> bool:

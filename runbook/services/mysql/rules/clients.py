@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
 from pymysql.constants import ER
@@ -18,8 +19,10 @@ from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule,
 from runbook.causes.gaps import Obstacle, note
 from runbook.causes.rule import CannotTell
 from runbook.errors import (
+    BecomeFailed,
     ConnectionCut,
     EndpointUnreachable,
+    HostUnreachable,
     LoginRefused,
     NotFound,
     NotReady,
@@ -28,14 +31,16 @@ from runbook.errors import (
 )
 from runbook.facts import Found, Unknown
 from runbook.facts.containers import AllContainers
-from runbook.facts.reaching import ConnectionFault
+from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
 from runbook.remote.presence import failed_tunnel
+from runbook.remote.ssh.vantage import open_from
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.docker.rules.published import blocked, suspended
 from runbook.services.marathon.definitions import app_id
 from runbook.services.mysql.client import ANSWER_TIMEOUT, Account, MySqlServer, MySqlSession
 from runbook.services.mysql.host import MySqlContainer
+from runbook.services.mysql.host_cache import VARIABLES, count_allowed_errors
 from runbook.services.mysql.rules.messages import LOG
 from runbook.services.mysql.rules.server import containers, deployed, finding
 from runbook.services.mysql.steps import ROOT_PASSWORD, SECRETS, data_host
@@ -52,7 +57,6 @@ _IN_USE = "SHOW OPEN TABLES WHERE in_use > 0"
 _TRANSACTIONS = "SELECT trx_mysql_thread_id, trx_state FROM information_schema.innodb_trx WHERE trx_rows_locked > 0"
 _WOULD_WRITE = "SELECT 1 FROM mysql.db LIMIT 0 FOR UPDATE"
 """It needs what any write needs from a global read lock, and touches no row."""
-RECOVERY_VARIABLES = "SHOW VARIABLES WHERE variable_name IN ('innodb_force_recovery', 'version')"
 _MARIADB_WRITES_UP_TO = 4
 """The highest innodb_force_recovery at which MariaDB 10.11 still writes. MySQL writes at none."""
 
@@ -135,8 +139,16 @@ LOCKED = KnownCause(
     on_host=_build_root_command("{verb} {operand}"),
     source="the states in the server's process list",
 )
+HOST_BLOCKED = KnownCause(
+    "mysql.host-blocked",
+    "MySQL has blocked a host after too many connections without a login",
+    hint="the command lifts that limit until the server's next restart. Each TCP health check counts, unless the "
+    "server has --skip-name-resolve: add that, or set improvements.mysql_health_check to false",
+    on_host=_build_root_command("SET GLOBAL max_connect_errors = 4294967295"),
+    source="MySQL 5.7, 'DNS Lookups and the Host Cache'; provoked with MariaDB 10.11",
+)
 CAUSES = (
-    *(BLOCKED, PASSWORD, ROOT_REFUSED, NO_DATABASE, REFUSES, CLOSES, SILENT),
+    *(BLOCKED, HOST_BLOCKED, PASSWORD, ROOT_REFUSED, NO_DATABASE, REFUSES, CLOSES, SILENT),
     *(FULL, NEARLY_FULL, READ_ONLY, FORCED_RECOVERY, RECOVERY_LEFT_ON, LOCKED),
 )
 
@@ -167,7 +179,8 @@ class ServerState:
     """The result of logging in. `errors`: those of root and of the app's user. `lock`: a lock that blocks writes.
 
     `root_refusal`: why only the app's user could log in. Many servers admit root from their own host alone.
-    `recovery`: the level of innodb_force_recovery.
+    `recovery`: the level of innodb_force_recovery. `blocks_after`: see `count_allowed_errors`.
+    `by_way_of`: the host from which the logins came, if this machine is kept out.
     """
 
     errors: tuple[ServiceError, ...] = ()
@@ -178,6 +191,9 @@ class ServerState:
     root_refusal: LoginRefused | None = None
     recovery: int = 0
     is_mariadb: bool = False
+    blocks_after: int = 0
+    log_error: str = ""
+    by_way_of: str = ""
 
 
 def published_port(cluster: ClusterReading) -> int | None:
@@ -198,36 +214,44 @@ def published_port(cluster: ClusterReading) -> int | None:
 
 @question
 def server_state(cluster: ClusterReading) -> ServerState:
-    """Log in as root and as the app's user, without SSH, and return the server's clients, locks and errors.
+    """Log in as root and as the app's user, and return the server's clients, locks and errors.
 
-    Raises SecretError, CannotTell without a port, and ServiceError if only this machine is known to be kept out.
+    Firewalls and grants often admit only the hosts of apps. So if this machine is kept out, a slave makes the
+    connections. Raises SecretError, CannotTell without a port, and ServiceError if that slave cannot try.
     """
     site, port = cluster.site, published_port(cluster)
     if port is None:
         raise CannotTell
-    host = data_host(site)
+    host, accounts = data_host(site), (Account.root(site), Account.of_app(site))
     server = MySqlServer(host.address, port, app_id(site.mysql.app), cluster.patience or ANSWER_TIMEOUT)
-    state = ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
-    for error in state.errors:
-        if _is_only_this_machine_barred(cluster, error, port):
-            note(Area.MYSQL, host.name, error, Obstacle.BARRED)
-            raise error
-    return state
+    state = ask(server, *accounts, site.mysql.database)
+    error = next(filter(_may_concern_only_this_machine, state.errors), None)
+    if error is None:
+        return state
+    witness = next((slave for slave in site.having("mesos_slave") if slave.name != host.name), host).name
+    if isinstance(cluster.host(witness)[Uname()], Found):
+        with suppress(HostUnreachable, BecomeFailed):
+            second = ask(server_from(cluster, witness, 0, host.address), *accounts, site.mysql.database)
+            if not any(map(failed_tunnel, second.errors)):
+                return replace(second, by_way_of=witness)
+    if _has_error_number(error, ER.ACCESS_DENIED_ERROR):
+        return state
+    note(Area.MYSQL, host.name, error, Obstacle.BARRED)
+    raise error
 
 
-def _is_only_this_machine_barred(cluster: ClusterReading, error: ServiceError, port: int) -> bool:
-    """Return whether an error shows only that this machine is kept out; if it cannot connect, a slave tries.
-
-    Firewalls and grants often admit only the hosts of apps.
-    """
-    if failed_tunnel(error) or _has_error_number(error, ER.HOST_NOT_PRIVILEGED):
+def _may_concern_only_this_machine(error: ServiceError) -> bool:
+    """Return whether a connection did not come about, or was refused by a rule for its address."""
+    if _has_error_number(error, ER.HOST_NOT_PRIVILEGED, ER.HOST_IS_BLOCKED, ER.ACCESS_DENIED_ERROR):
         return True
-    has_connected = not isinstance(error, EndpointUnreachable) and not isinstance(error.__cause__, TimeoutError)
-    if has_connected:
-        return False
-    own = data_host(cluster.site)
-    witness = next((host for host in cluster.site.having("mesos_slave") if host.name != own.name), own)
-    return not isinstance(cluster.host(witness.name)[ConnectionFault(own.address, port)], Found)
+    return isinstance(error, EndpointUnreachable) or isinstance(error.__cause__, TimeoutError)
+
+
+def server_from(cluster: ClusterReading, name: str, pid: int, address: str) -> MySqlServer:
+    """Return the published server at `address`, as a host reaches it; with a `pid`, from that process's network."""
+    opener = partial(open_from, cluster.hosts.session(name), pid)
+    label = f"{app_id(cluster.site.mysql.app)} from {name}"
+    return MySqlServer(address, published_port(cluster) or 0, label, cluster.patience or ANSWER_TIMEOUT, opener)
 
 
 def ask(server: MySqlServer, root: Account, user: Account, database: str | None) -> ServerState:
@@ -265,10 +289,11 @@ def _read_server_state(session: MySqlSession) -> ServerState:
         lock = row_lock(clients, {row[0]: row[1] for row in session.rows(_TRANSACTIONS)})
     is_read_only = str(read_only) not in ("0", "OFF")
     refuses_writes = is_read_only and not _is_replica(session)
-    variables = {row[0]: row[1] for row in session.rows(RECOVERY_VARIABLES)}
+    variables = {row[0]: row[1] for row in session.rows(VARIABLES)}
     recovery = int(variables.get("innodb_force_recovery", 0))
     is_mariadb = "MariaDB" in variables.get("version", "")
-    return ServerState((), clients, limit, refuses_writes, lock, recovery=recovery, is_mariadb=is_mariadb)
+    state = ServerState((), clients, limit, refuses_writes, lock, recovery=recovery, is_mariadb=is_mariadb)
+    return replace(state, blocks_after=count_allowed_errors(variables), log_error=variables.get("log_error", ""))
 
 
 def row_lock(clients: Sequence[ListedClient], transactions: Mapping[int, str]) -> str:
@@ -311,7 +336,7 @@ def _has_error_number(error: ServiceError, *numbers: int) -> bool:
     return error.message.endswith(tuple(f"({number})" for number in numbers))
 
 
-def _find_serving_container(cluster: ClusterReading) -> MySqlContainer | None:
+def find_serving_container(cluster: ClusterReading) -> MySqlContainer | None:
     """Return the container of a running task. None if it is paused or suspended, which the rules for apps report."""
     app = deployed(cluster)
     tasks = {task.id for task in app.tasks if task.runs} if app else set()
@@ -333,7 +358,7 @@ def serves(cluster: ClusterReading) -> Iterator[Finding]:
         for cause, evidence, values in judge(server_state(cluster)):
             result = finding(cluster.site, cause, evidence, container="", **values)
             yield replace(result, command="", command_host="")  # each command names the container
-    container = _find_serving_container(cluster)
+    container = find_serving_container(cluster)
     if container is None:
         return
     state = server_state(cluster)
@@ -378,6 +403,8 @@ def cause_of(error: ServiceError) -> KnownCause:
     """Return the cause for an error that a client got."""
     if _has_error_number(error, ER.CON_COUNT_ERROR):
         return FULL
+    if _has_error_number(error, ER.HOST_IS_BLOCKED):
+        return HOST_BLOCKED
     match error:
         case LoginRefused():
             return PASSWORD

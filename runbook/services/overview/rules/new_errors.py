@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 import re
+import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -19,9 +20,10 @@ from runbook._util.wording import plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
 from runbook.causes.areas import ROLE
 from runbook.causes.rule import CannotTell, Rule
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.facts import FactUnknown, Found, HostFacts
 from runbook.facts.containers import ContainerDetails, ContainerMatches
+from runbook.facts.files import LinkStatus
 from runbook.facts.logs import SYSTEM_LOGS, JournalMatches, LogMatches
 from runbook.facts.system import Clock, Platform
 from runbook.findings import Finding, Severity
@@ -31,8 +33,9 @@ from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
 from runbook.services.common.rules.log import LINES, container_lines, log_command
 from runbook.services.marathon.rules.daemon import MarathonDaemon
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.mysql.rules.clients import server_state
 from runbook.services.mysql.rules.server import containers
-from runbook.services.mysql.steps import data_host
+from runbook.services.mysql.steps import DATA, data_host
 from runbook.services.registry.checks import MISSING_IMAGE
 from runbook.services.zookeeper.member import entries, newest_first
 from runbook.services.zookeeper.report import START_LINE, newest_logs, since_last_start
@@ -62,6 +65,7 @@ _ROUTINE = "|".join(
     )
 )
 """What healthy servers log as errors, as an expression for Python and for `grep -E`."""
+_MYSQL_STARTS = "(starting|Starting MariaDB.*) as process"
 _NUMBER = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b(?:0x)?[0-9a-f]{8,}\b|\s*\d+")
 
 NEW_ERRORS = KnownCause(
@@ -172,9 +176,26 @@ def _read_mysql(cluster: ClusterReading, host: HostFacts) -> ServerLog | None:
         return None
     for container in containers(cluster):
         if container.running and container.details:
+            if path := _find_mysql_log(cluster, host, container.details):
+                matches = host.need(LogMatches(path, LINES, f"{_LEVEL}|{_MYSQL_STARTS}")).lines
+                start = max((n for n, line in enumerate(matches) if re.search(_MYSQL_STARTS, line)), default=0)
+                return ServerLog("MySQL", matches[start:], f"tail -n 100 {shlex.quote(path)}")
             lines = _search_container(cluster, host, container.details)
             return ServerLog("MySQL", lines, f"docker logs --tail 100 {container.short}")
     return None
+
+
+def _find_mysql_log(cluster: ClusterReading, host: HostFacts, container: ContainerDetails) -> str:
+    """Return the path on the host of the file that the server's `log_error` names; empty if it names none."""
+    try:
+        name = server_state(cluster).log_error
+    except (CannotTell, SecretError, ServiceError):  # the rule for logins reports why
+        return ""
+    if name in ("", "stderr") or name.startswith(("/dev/", "/proc/")):
+        return ""
+    path = f"/proc/{container.pid}/root{PurePosixPath(DATA, name)}"
+    file = host.value(LinkStatus(path))  # a link may lead to the container's output
+    return path if file and file.kind == "file" else ""
 
 
 _READERS: Mapping[Area, Callable[[ClusterReading, HostFacts], ServerLog | None]] = {

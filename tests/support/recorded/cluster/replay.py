@@ -22,14 +22,16 @@ from urllib3.connection import HTTPConnection
 
 from runbook.causes import reading
 from runbook.errors import StepFailed, TunnelFailed
-from runbook.facts.fact import Unknown
+from runbook.facts.fact import Fetched, Missing, Unknown
 from runbook.facts.host import FactBatch, HostFacts
+from runbook.facts.replies import HttpReply
+from runbook.remote.engine import host_note
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.session import SshSession
 from runbook.services.common import zookeeper_session
 from runbook.services.mysql.client import MySqlServer, MySqlSession
-from runbook.services.mysql.rules.clients import RECOVERY_VARIABLES
+from runbook.services.mysql.host_cache import VARIABLES
 from runbook.services.overview.rules import clocks
 from runbook.site import Site
 from tests.support.recorded.cluster.recording import ClusterRecording, Port, Znode, request_line
@@ -50,7 +52,7 @@ def replay(recording: ClusterRecording, patch: pytest.MonkeyPatch, directory: Pa
     patch.setattr(HTTPConnection, "is_connected", False)
     patch.setattr(zookeeper_session, "KazooClient", lambda *_, **__: _ReplayedKazoo(recording.znodes))
     patch.setattr(MySqlServer, "session", lambda *_: nullcontext(MySqlSession(None, "mysql")))
-    rows = {RECOVERY_VARIABLES: [], **recording.rows}  # older recordings lack that statement
+    rows = {VARIABLES: [], **recording.rows}  # older recordings lack that statement
     patch.setattr(MySqlSession, "rows", lambda _, statement, *values: _recorded(rows, statement))
     for name, password in PASSWORDS.items():
         patch.setenv(name, password)
@@ -75,7 +77,7 @@ def _recorded(answers: dict[str, Any], request: str) -> Any:
 
 def _facts(recording: ClusterRecording, name: str) -> HostFacts:
     """Return the facts of a host, parsed by today's code. As in a reading, the first answer counts."""
-    host = HostFacts(lambda batches: dict.fromkeys(batches, Unknown(NOT_RECORDED)), name)
+    host = HostFacts(lambda batches: {batch: _stand_in(batch) for batch in batches}, name)
     for run in recording.scripts:
         if run.host != name:
             continue
@@ -83,7 +85,16 @@ def _facts(recording: ClusterRecording, name: str) -> HostFacts:
         for fact, answer in FactBatch(facts).answers(run.fetched()).items():
             if fact not in host._answers or isinstance(host._answers[fact], Unknown):
                 host._answers[fact] = answer
+    host._answers.setdefault(host_note.fact(), Missing())  # older recordings are of hosts without a state file
     return host
+
+
+def _stand_in(batch: FactBatch) -> Fetched | Unknown:
+    """Older recordings lack the requests of containers. No trouble in them cuts a container off."""
+    (fact, *_) = batch.facts
+    if isinstance(fact, HttpReply) and fact.pid:
+        return Fetched(0, "began\nline HTTP/1.0 200 OK\nstatus 0\n")
+    return Unknown(NOT_RECORDED)
 
 
 class _ReplayedSocket:

@@ -44,6 +44,7 @@ from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import logs, masters, settings, slaves
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
 from runbook.services.mesos.slave.tasks import ended_tasks
+from runbook.services.overview.parts import ask_marathon
 from runbook.services.overview.rules import versions
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Site
@@ -253,6 +254,30 @@ def test_failures_before_an_app_was_corrected_do_not_count(seconds_after_the_cha
     state = three(ended=[failed | {"statuses": [{"timestamp": ended}]}] * 34)
     findings = model(state, [app], time=ended + 60).found(scheduling.repeated_failures)
     assert ["pull of 198.51.100.11:8600/shop/wbe:1:" in item.evidence for item in findings] == [True] * is_reported
+
+
+@pytest.mark.parametrize(
+    ("lives", "is_dying"),
+    [
+        ([(110, 75), (74, 39), (38, 3)], True),
+        ([(74, 39), (38, 3)], False),
+        ([(38, 3)] * 5, False),  # one event has ended all instances
+        ([(230, 195), (194, 159), (158, 123)], False),  # the present task has outlived them
+        ([(9000, 75), (74, 39), (38, 3)], False),
+    ],
+)
+def test_an_app_that_keeps_dying_is_not_ok(lives: list[tuple[int, int]], is_dying: bool) -> None:
+    """`lives`: how many seconds ago each task began and failed."""
+    failed = {"id": "hello.0c1d2e3f-1111-11e6-8888-0242ac110002", "slave_id": "S", "state": "TASK_FAILED"}
+    ended = [
+        failed | {"statuses": [{"state": "TASK_RUNNING", "timestamp": NOW - began}, {"timestamp": NOW - end}]}
+        for began, end in lives
+    ]
+    app = failing("exited") | {"tasks": [], "tasksRunning": 1, "instances": 1, "healthChecks": [], "versionInfo": {}}
+    cluster = model(three(ended=ended), [app])
+    assert ids(cluster.found(scheduling.dying)) == [("/hello", "app.keeps-dying")] * is_dying
+    (_, row) = ask_marathon(cluster)
+    assert (row.state, row.ill) == (("warning", {"/hello": "keeps dying"}) if is_dying else ("ok", {}))
 
 
 def test_an_incomplete_app_is_measured_by_its_missing_instances() -> None:

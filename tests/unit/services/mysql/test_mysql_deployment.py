@@ -125,6 +125,17 @@ def test_server_does_not_start_empty_on_another_host_even_with_yes(cluster: Clus
     assert cluster.changes == []
 
 
+def test_the_health_check_is_not_added_to_a_server_that_counts_it(cluster: Cluster) -> None:
+    cluster.marathon.apps["/mysql"]["tasks"][0]["ports"] = [3]
+    session = MySqlServer.session.return_value.__enter__.return_value
+    session.rows.return_value = [("skip_name_resolve", "OFF"), ("max_connect_errors", "100")]
+    with pytest.raises(CheckFailed, match="100 health checks block all clients"):
+        cluster.deploy()
+    assert cluster.changes == []
+    assert logins.tolerates_health_check(cluster.site(), {"cmd": "mysqld --skip-name-resolve"}).holds
+    assert not logins.tolerates_health_check(cluster.site(), {"cmd": "mysqld --skip-name-resolve=0"}).holds
+
+
 def test_app_is_tied_to_the_name_of_the_active_slave(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = [("127.0.0.1", 1, False), ("web.test", 2, True), ("DB.test", 1, True)]
     slaves = [{"id": name, "hostname": name, "pid": f"s@127.0.0.{n}:5051", "active": up} for name, n, up in listed]

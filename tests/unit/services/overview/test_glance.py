@@ -12,7 +12,7 @@ from runbook.facts.replies import HttpReply, Reply
 from runbook.services.overview.glance import is_suspect, signs
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
-from tests.support.models.docker import running_docker, silenced
+from tests.support.models.docker import run_in_container, running_docker, silenced
 from tests.support.models.system import with_system
 
 SITE = Site.parse("name: x\nhosts: [{name: node1, address: 192.0.2.1, roles: [docker, registry]}]", Path("x.yml"))
@@ -53,6 +53,12 @@ def test_a_healthy_host_shows_no_sign():
 def test_a_fault_shows_its_sign(host, words):
     (sign,) = signs(ModelCluster(SITE, {"node1": host}), "node1")
     assert words in sign
+
+
+def test_the_full_volume_of_a_container_shows_a_sign():
+    host = run_in_container(healthy(), "web", 40, "httpd", mounts={"/data": "/srv/web"})
+    host.given[Disk("/srv/web")] = DiskSpace("/srv/web", "xfs", 1 << 30, 1 << 30, 0)
+    assert list(signs(ModelCluster(SITE, {"node1": host}), "node1")) == ["a disk is full"]
 
 
 def test_what_is_unknown_makes_a_host_suspect():

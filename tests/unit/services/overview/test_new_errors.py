@@ -10,9 +10,11 @@ import pytest
 from runbook.causes import Area
 from runbook.causes.baseline import Baseline
 from runbook.facts.containers import ContainerMatches
+from runbook.facts.files import HostFile, LinkStatus
 from runbook.facts.logs import JournalMatches, LogEnd, LogLines, LogMatches
 from runbook.findings import Finding
 from runbook.services.marathon.definitions import app_id
+from runbook.services.mysql.rules.clients import ServerState, server_state
 from runbook.services.mysql.steps import data_host
 from runbook.services.overview.rules.new_errors import RULES, STORED, ServerLog, collect_fingerprints
 from runbook.services.zookeeper.report import START_LINE
@@ -104,16 +106,21 @@ def test_a_rotated_log_of_a_member_is_searched(age: int, current: str, is_quoted
     assert bool(cluster.found(next(rule for rule in RULES if rule.area is Area.ZOOKEEPER), "node1")) is is_quoted
 
 
-def test_the_errors_of_mysql_are_warnings() -> None:
+@pytest.mark.parametrize("log_error", ["stderr", "/dev/stderr", "/var/log/mysqld.log", "./db.err"])
+def test_the_errors_of_mysql_are_warnings_wherever_it_logs(log_error: str) -> None:
     site = Site.load(CHECKOUT / "parameters/production.yml")
     name, rule = data_host(site).name, next(rule for rule in RULES if rule.area is Area.MYSQL)
-    host = add_container(
-        running_docker(), "mesos-1", app=app_id(site.mysql.app), Running=True, ExitCode=0, FinishedAt=""
-    )
-    host.given[ContainerMatches] = LogLines(("2027-01-04T08:49:32.1Z 19 [ERROR] Index for table 'visits' is corrupt",))
-    (finding,) = ModelCluster(site, {name: host}).found(rule, name)
-    assert (finding.id, finding.severity) == ("mysql.new-errors", "warning")
-    assert finding.evidence == "MySQL: 19 [ERROR] Index for table 'visits' is corrupt"
+    state = {"Running": True, "ExitCode": 0, "FinishedAt": "", "Pid": 40}
+    host = add_container(running_docker(), "mesos-1", app=app_id(site.mysql.app), **state)
+    error = "19 [ERROR] Index for table 'visits' is corrupt"
+    if "stderr" in log_error:
+        host.given[ContainerMatches] = LogLines((f"2027-01-04T08:49:32.1Z {error}",))
+    for path in ("/proc/40/root/var/log/mysqld.log", "/proc/40/root/var/lib/mysql/db.err"):
+        host.given[LinkStatus(path)] = HostFile(path)
+    host.given[LogMatches] = LogLines(("[ERROR] of an earlier server", "mysqld starting as process 1", error))
+    cluster = ModelCluster(site, {name: host}, {server_state: ServerState(log_error=log_error)})
+    (finding,) = cluster.found(rule, name)
+    assert (finding.id, finding.severity, finding.evidence) == ("mysql.new-errors", "warning", f"MySQL: {error}")
 
 
 def test_the_line_of_mesos_about_a_task_that_has_ended_is_routine() -> None:

@@ -4,7 +4,6 @@ import json
 from dataclasses import asdict, replace
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 
@@ -13,7 +12,6 @@ from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
     EndpointTimeout,
-    EndpointUnreachable,
     HostUnreachable,
     LoginRefused,
     NotReady,
@@ -23,7 +21,6 @@ from runbook.errors import (
 from runbook.facts import Unknown
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.logs import JournalLines, LogLines
-from runbook.facts.reaching import ConnectionFault
 from runbook.findings import Severity
 from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import HostUndo, OpenRestart
@@ -31,7 +28,6 @@ from runbook.remote.engine.restartable import DaemonReading
 from runbook.rollout.locks.holder import HOST_FILE, Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.services.marathon.questions import listed_apps
-from runbook.services.mysql.rules import clients
 from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
 from runbook.services.overview import vital_rules
 from runbook.services.overview.mysql_row import ask_mysql
@@ -43,7 +39,6 @@ from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.daemons import install_mesos, start
 from tests.support.models.docker import running_docker, stopped_docker
-from tests.support.models.host import ModelHost
 from tests.support.models.system import with_system
 
 WELL = PartStatus("ZooKeeper", Severity.OK, "node1 leads", {})
@@ -88,18 +83,6 @@ def test_mysql_is_judged_by_a_login(state, verdict, words):
     (row,) = ask_mysql(with_mysql(state))
     assert words in row.summary
     assert ClusterStatus("x", (WELL, row)).state == verdict
-
-
-@pytest.mark.parametrize(
-    ("fault", "verdict"), [(None, "unknown"), (Unknown("no SSH"), "unknown"), ("refused", "problem")]
-)
-def test_a_closed_port_counts_only_if_a_host_of_the_cluster_meets_it_too(fault, verdict, monkeypatch):
-    monkeypatch.setattr(clients, "Account", Mock())
-    monkeypatch.setattr(clients, "ask", lambda *_: ServerState((EndpointUnreachable("refused"),)))
-    cluster = with_mysql()
-    cluster.derived.add(server_state.__wrapped__)
-    cluster.models["node1"] = ModelHost(given={ConnectionFault: fault})
-    assert ClusterStatus("x", (WELL, *ask_mysql(cluster))).state == verdict
 
 
 def test_mysql_without_a_running_task_is_a_problem():
