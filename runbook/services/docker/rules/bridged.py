@@ -14,9 +14,9 @@ from runbook.facts.containers import ContainerDetails, running_containers
 from runbook.facts.processes import Process
 from runbook.facts.replies import HttpReply
 from runbook.findings import Finding
+from runbook.services.common.links import address_of
 from runbook.services.common.machines import is_relative
 from runbook.services.common.precautions import RESTART_HARM
-from runbook.services.common.rules.network import address_of
 from runbook.services.docker.rules.network import read_network_options
 from runbook.site import HostParameters, Site
 
