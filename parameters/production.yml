@@ -112,7 +112,6 @@ mesos:
     flags: {} # as for the master, for instance {docker_stop_timeout: 10secs}
     allowed_flags: [] # as for the master, for instance [gc_delay]
     allowed_drop_ins: [] # as for the master
-  disposable_volumes: [] # VOLUMEs of images that are no data at a gate, for instance [/web:/var/cache/nginx]
 
 # (2.2.7) One log file per program.
 syslog:
@@ -136,6 +135,7 @@ marathon:
   flags: {} # as for the master, for instance {task_launch_timeout: 600000}
   allowed_flags: [] # as for the master, for instance [event_subscriber, JAVA_OPTS]
   allowed_drop_ins: [] # as for the master
+  disposable_volumes: [] # VOLUMEs of images that are no data at a gate, for instance [/web:/var/cache/nginx]
 
 # (5.1)
 docker:

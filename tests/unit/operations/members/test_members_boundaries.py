@@ -52,7 +52,9 @@ def test_a_drain_needs_the_consent_of_each_quorum_of_its_host(
     assert (outcome.holds, outcome.text[: len(text)]) == (holds, text)
 
 
-def answer(monkeypatch: pytest.MonkeyPatch, members: Ensemble, is_complete: bool = True) -> None:
+def answer(
+    monkeypatch: pytest.MonkeyPatch, members: Ensemble, is_complete: bool = True, can_rejoin: bool = True
+) -> None:
     monkeypatch.setattr(quorums, "completeness", lambda *_: CheckOutcome(is_complete, "complete"))
     monkeypatch.setattr(quorums, "with_votes", lambda site, ensemble: ensemble)
     monkeypatch.setattr(Ensemble, "ask", lambda _: members)
@@ -69,6 +71,12 @@ def test_no_wait_helps_a_drain_of_one_of_two_voters(parameters: Site) -> None:
 def test_a_drain_waits_until_the_services_of_its_host_are_complete(monkeypatch: pytest.MonkeyPatch) -> None:
     answer(monkeypatch, led(3, 3), is_complete=False)
     assert not quorums.can_do_without(site("123"), site("123").hosts[0]).holds
+
+
+def test_no_host_is_drained_whose_member_could_not_rejoin(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer(monkeypatch, led(3, 3), can_rejoin=False)
+    outcome = quorums.can_do_without(site("123"), site("123").hosts[0])
+    assert (outcome.holds, outcome.text) == (False, "ZooKeeper: a new process may not rejoin")
 
 
 @pytest.mark.parametrize(("marathons", "warns"), [("1", True), ("12", False), ("2", False)])

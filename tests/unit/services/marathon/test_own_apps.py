@@ -322,7 +322,8 @@ def test_chapters_6_and_7_deploy_nothing_before_its_dependency(cluster: Cluster,
     assert cluster.changes == []
 
 
-def test_a_change_in_chapter_7_needs_the_gate(cluster: Cluster) -> None:
+def test_a_change_in_chapter_7_needs_the_gate(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.services.marathon.apps.next_start.find_unserved", lambda *_: set())
     cluster.has({"mysql": app(), **LATE, "web": app("/api", image="127.0.0.1:5000/web:0")})
     with pytest.raises(GateRefused, match="change-app"):
         late(cluster, "apply", RegistryChapter).own_apps()

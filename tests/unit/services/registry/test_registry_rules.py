@@ -135,7 +135,7 @@ def test_another_port_is_reported() -> None:
     ("image", "name", "hint"),
     [("nginx:1.9", "web", "stop it (docker stop web)"), ("registry:2.3.0", "mesos-4c-S1.f", "restart its app")],
 )
-@pytest.mark.parametrize("own", [[{"Name": "/registry", "State": {"Status": "created"}}], []])
+@pytest.mark.parametrize("own", [[{"Name": "/registry", "State": {"Status": "created"}, "Config": {}}], []])
 def test_a_container_that_uses_the_port_is_reported(own: list[Any], image: str, name: str, hint: str) -> None:
     other = inspected(name, 8600, 5000, {}) | {"Config": {"Image": image}}
     finding = fault(listening(with_containers(other, *own), 8600, 5, "docker-proxy"))
