@@ -59,6 +59,8 @@ def answer(
     monkeypatch.setattr(quorums, "with_votes", lambda site, ensemble: ensemble)
     monkeypatch.setattr(Ensemble, "ask", lambda _: members)
     monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
+    rejoins = CheckOutcome(can_rejoin, "a new process may not rejoin")
+    monkeypatch.setattr(quorums, "_CAN_REJOIN", dict.fromkeys(quorums._CAN_REJOIN, lambda *_: rejoins))
 
 
 @pytest.mark.parametrize("parameters", [site("12"), site("123", observers="3"), site("123", "12")])
