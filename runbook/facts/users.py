@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -29,6 +30,16 @@ class UserName(SingleFact[str]):
             return Missing()
         name, _, _, _, _, _, _ = fetched.out.split(":")
         return name
+
+
+class HomeDirectory(UserName):
+    """The home directory of a user. Missing if there is no such user."""
+
+    def read(self, fetched: Fetched) -> str | Missing:
+        """Return the sixth field of the passwd entry; Missing if getent knows no such user."""
+        if isinstance(name := super().read(fetched), Missing):
+            return name
+        return posixpath.normpath(fetched.out.split(":")[5] or "/")
 
 
 def reader_name(host: HostFacts) -> str:

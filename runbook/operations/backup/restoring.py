@@ -21,7 +21,7 @@ from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, build_item_filters, refuse
 from runbook.operations.backup.conclusions import restored_lines
 from runbook.operations.backup.data.beside import DataBeside
-from runbook.operations.backup.data.places import objection_to
+from runbook.operations.backup.data.places import HostPlaces
 from runbook.operations.backup.database.beside import DatabaseBeside, objection_to_name
 from runbook.operations.backup.moments import EarlierBackups, TypedMoment, ages, span
 from runbook.operations.backup.part import Part, RestorablePart
@@ -212,7 +212,7 @@ class Restore(Operation):
         if arguments.save_to:
             refuse("save_to", "a restore with --into overwrites nothing, so it saves nothing", "remove --save-to")
         if arguments.data:
-            if objection := objection_to(self.site, arguments.into):
+            if objection := HostPlaces(self.site).objection_to(arguments.into):
                 refuse("into", f"{arguments.into}: {objection}", "name a new absolute path, such as /srv/wiki-before")
             return
         if objection := objection_to_name(arguments.into):

@@ -66,7 +66,7 @@ from runbook.facts.system import (
     Uname,
 )
 from runbook.facts.units import Enablement, FailedUnits, ManagerEnvironment, SystemdVersion, SystemState, Unit
-from runbook.facts.users import DeniedPaths, UserName
+from runbook.facts.users import DeniedPaths, HomeDirectory, UserName
 from runbook.facts.yum import OfferedPackage
 from runbook.remote.engine import fetching
 from runbook.remote.modes import Mode, Status
@@ -150,6 +150,7 @@ PROGRAMS = {
     Unit("docker"): ("systemctl",),
     HelpText("mesos-slave"): ("mesos-slave",),
     UserName("root"): ("getent",),
+    HomeDirectory("root"): ("getent",),
     WorkingDirectories(): ("readlink",),
     WrongLabel("/etc/passwd"): ("restorecon",),
     XfsHasFileTypes("/"): ("xfs_info",),

@@ -9,14 +9,12 @@ from runbook.errors import BackupError
 from runbook.facts.files import LinkStatus
 from runbook.operations.backup.data.directory import AppDirectory
 from runbook.operations.backup.data.part import ATTRIBUTES_DIFFER, DataPart, DataPlan, DataTarget
-from runbook.operations.backup.data.places import objection_to
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import Precondition
 from runbook.remote.hosts import Hosts
-from runbook.services.common.host_data import is_host_access
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup
 
@@ -88,13 +86,13 @@ class DataBeside(DataPart):
         place = AppDirectory(host, self._into)
         if self.hosts.reading(host).value(LinkStatus(place.path)) is not None:
             raise BackupError(f"{place} exists, and --into overwrites nothing", _HINT)
-        resolved = place.examine(self.hosts).resolved
-        if objection := objection_to(self.site, resolved):
+        resolved, places = place.examine(self.hosts).resolved, self._read_places(host)
+        if objection := places.objection_to(resolved):
             raise BackupError(f"{place} cannot be used: {objection}", _HINT)
         recorded = (backup.entry(name).facts for name in backup.names(f"data/{host}/"))
         live = [AppDirectory(host, facts["path"]).examine(self.hosts).resolved for facts in recorded]
         for path in (*live, *place.mounts(self.hosts)):
-            if overlap(path, resolved) and not is_host_access(path):
+            if overlap(path, resolved) and places.is_app_data(path):
                 raise BackupError(f"{place} overlaps {path}, to which an app or a container writes", _HINT)
 
 

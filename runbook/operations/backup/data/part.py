@@ -21,7 +21,7 @@ from runbook.events import Note
 from runbook.facts.disks import DiskUsage
 from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, WORK, AppDirectory, DirectoryState
 from runbook.operations.backup.data.mount_point import MountedDirectory
-from runbook.operations.backup.data.places import mysql_app, objection_to
+from runbook.operations.backup.data.places import HostPlaces, mysql_app
 from runbook.operations.backup.data.saving import DataSaver
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.summary import TreeSummary
@@ -43,7 +43,6 @@ from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.streams import write_stream
-from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import STATE, App, without_fields
@@ -107,6 +106,7 @@ class DataPart(RestorablePart):
     def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
         super().__init__(hosts, selection)
         self._summaries: dict[str, TreeSummary] = {}  # by the digest of the entry: a restore plans several times
+        self._places: dict[str, HostPlaces] = {}
 
     def applies(self) -> bool:
         return bool(self.selection.data)
@@ -324,6 +324,7 @@ class DataPart(RestorablePart):
     def _resolve_targets(self, backup: Backup) -> list[DataTarget]:
         """Return a target for each selected directory, with nested ones merged. Raises BackupError, HostUnreachable."""
         saved = self._select_saved(backup)
+        self._places.clear()
         states, located = {}, {}
         for directory in saved:
             self._require_finished(backup, directory)
@@ -381,11 +382,19 @@ class DataPart(RestorablePart):
         is_volume = bool(origin.volume) and place.path.endswith("/_data") and resolved.path.endswith("/_data")
         if is_volume or (is_persistent_volume(place.path) and is_persistent_volume(resolved.path)):
             return ""
-        objection = objection_to(self.site, resolved.path)
-        if objection and not objection_to(self.site, place.path):
+        places = self._read_places(name.host)
+        objection = places.objection_to(resolved.path)
+        if objection and not places.objection_to(place.path):
             hint = f"get {name.entry} with `runbook backup extract`, and unpack it by hand"
             raise BackupError(f"{resolved} is not restored: {objection}", hint)
         return objection or ""
+
+    def _read_places(self, host: str) -> HostPlaces:
+        """Return the host's own places, read once for each plan. Raises FactUnknown, and the errors of a connection."""
+        if host not in self._places:
+            user = self.hosts.session(host).login.user
+            self._places[host] = HostPlaces.read(self.site, self.hosts.reading(host), user)
+        return self._places[host]
 
     def _require_finished(self, backup: Backup, directory: AppDirectory) -> None:
         if backup.entry(directory.entry).facts.get("unfinished"):
@@ -453,9 +462,9 @@ class DataPart(RestorablePart):
             if active:
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
-            mounts = directory.mounts(self.hosts)
+            mounts, places = directory.mounts(self.hosts), self._read_places(directory.host)
             # An agent that watches the host may have `/` or Docker's directory.
-            if used := [mount for mount in mounts if overlap(mount, directory.path) and not is_host_access(mount)]:
+            if used := [mount for mount in mounts if overlap(mount, directory.path) and places.is_app_data(mount)]:
                 return CheckOutcome(
                     False, f"a running container mounts {used[0]}", hint="stop that container", final=True
                 )

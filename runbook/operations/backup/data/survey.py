@@ -12,7 +12,7 @@ from runbook.errors import HostTimeout, HostUnreachable
 from runbook.facts.files import DirectoryEntries, text_of
 from runbook.operations.backup.archives import ARCHIVE_ERRORS
 from runbook.operations.backup.data.directory import AppDirectory
-from runbook.operations.backup.data.places import find_foreign_content, is_app_data, mysql_app
+from runbook.operations.backup.data.places import HostPlaces, mysql_app
 from runbook.operations.backup.data.volumes import (
     VOLUME_NAME,
     DataOrigin,
@@ -168,13 +168,19 @@ class DataSurvey:
             self._record(app, origin)
 
     def _record_path(self, app: str, host: str, path: str) -> None:
-        if not is_app_data(self._site, path):
+        if not HostPlaces(self._site).is_app_data(path):  # this needs no answer of the host
             return
-        if other := find_foreign_content(self._site, path):
-            advice = f"mount only the app's own directory, {advise_excluding(f'{app}:{path}')}"
-            self._lack(app, f"data {host}:{path}", f"it contains {other}, which is not the app's; {advice}")
-        else:
-            self._record(app, DataOrigin(host, path))
+        item = AppDirectory(host, path).item
+        with self._failing_alone(app, host, item):
+            self._require_reachable(host)
+            places = HostPlaces.read(self._site, self._read_host(host), self._hosts.session(host).login.user)
+            if not places.is_app_data(path):
+                return
+            if other := places.find_foreign_content(path):
+                advice = f"mount only the app's own directory, {advise_excluding(f'{app}:{path}')}"
+                self._lack(app, item, f"it contains {other}, which is not the app's; {advice}")
+            else:
+                self._record(app, DataOrigin(host, path))
 
     def _record_named(self, app: str, host: str, volume: str) -> None:
         if "docker" not in self._site.host(host).roles:

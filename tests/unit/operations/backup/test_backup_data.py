@@ -978,3 +978,42 @@ def test_an_ended_task_that_is_still_listed_does_not_write(
     (directory / "later").write_text("later")
     restored(part, made)
     assert not (directory / "later").exists()
+
+
+def mount(app: dict[str, Any], *paths: Path) -> None:
+    """Create these directories with a file each, and make them the app's only mounts."""
+    for path in paths:
+        path.mkdir(parents=True, exist_ok=True)
+        (path / "page").write_text("saved")
+    app["container"]["volumes"] = [{"containerPath": f"/{path.name}", "hostPath": str(path)} for path in paths]
+
+
+def test_data_in_the_directories_of_docker_and_mesos_returns(
+    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path
+) -> None:
+    docker, work, mesos = fake_docker(server).parent, tmp_path / "mesos", part.site.mesos
+    slave = mesos.slave.model_copy(update={"work_dir": str(work)})
+    part = with_parameters(part, mesos=mesos.model_copy(update={"slave": slave}))
+    data = [docker / "volumes/pg/_data", docker / "appdata", work / "wiki"]
+    mount(app, *data, docker, docker / "containers", work, work / "meta")
+    backup = saved(part, tmp_path / "store")
+    assert backup.manifest.complete
+    assert backup.manifest.health("data").holds == {f"data node1:{path}" for path in data}
+    for path in data:
+        shutil.rmtree(path)
+    restored(part, backup)
+    assert [(path / "page").read_text() for path in data] == ["saved"] * 3
+
+
+def test_the_home_of_the_ssh_user_is_neither_saved_nor_replaced(
+    part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path
+) -> None:
+    home = tmp_path / "homes/operator"
+    mount(app, home, home / "wiki")
+    earlier = saved(part, tmp_path / "store")
+    server.program("getent", f"echo 'operator:x:1000:1000::{home}:/bin/sh'")
+    assert saved(part, tmp_path / "store").manifest.health("data").holds == {f"data node1:{home}/wiki"}
+    (home / "wiki/page").write_text("later")
+    plan = part.plan(earlier)
+    assert [item.subject for item in plan.feasible] == [f"data node1:{home}/wiki"]
+    assert "belongs to the host" in plan.differences[0].obstacle
