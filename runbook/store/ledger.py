@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
@@ -25,7 +25,7 @@ from runbook.store.manifest import CLOCK_SKEW, BackupManifest
 from runbook.store.proofs import refuted
 from runbook.store.ranges import LEVEL, RECENT, AwareTime, ItemRange
 from runbook.store.rotation import name_series, rank_in_series
-from runbook.store.sizes import ITEMS, ItemSizes, describe_fall, find_lost_unit, read_sizes
+from runbook.store.sizes import ITEMS, ItemSizes, describe_fall, find_lost_unit, name_measured, read_sizes
 
 FORMAT = 1
 STORE = "store"
@@ -85,7 +85,10 @@ class StoredLoss(msgspec.Struct, omit_defaults=True):
             if not backup.manifest.is_routine or backup.manifest.started >= self.time:
                 continue
             health = backup.manifest.health(self.part)
-            if health.is_usable and (self.item == self.part or health.may_hold(self.item)):
+            has_all = self.item in map(name_measured, health.holds) and self.item not in _list_unmeasured(
+                backup.manifest
+            )
+            if health.is_usable and (self.item == self.part or health.may_hold(self.item) or has_all):
                 copies.append(backup)
                 if self.part not in refuted(backup):
                     break
@@ -185,7 +188,8 @@ class LossLedger(msgspec.Struct):
     def is_dispensable(self, manifest: BackupManifest, part: str, item: str) -> bool:
         """Return whether a person has accepted a loss of this item, or of its part, that came after a backup."""
         accepted = (loss for loss in self.losses if loss.accepted and loss.part == part)
-        return any(loss.time > manifest.started and item in (loss.item, *loss.gone) for loss in accepted)
+        names = {item, name_measured(item)}
+        return any(loss.time > manifest.started and names & {loss.item, *loss.gone} for loss in accepted)
 
     def _add_new_backups(self, manifests: Sequence[BackupManifest]) -> None:
         """Update `ranges`, `losses` and `until` from the manifests (the oldest first) that are newer than `until`.
@@ -338,7 +342,7 @@ class LossLedger(msgspec.Struct):
         if part == "data":  # a directory that is not listed was excluded, or its app was retired
             for item in health.holds:
                 sizes.setdefault(item, {})[ITEMS] = int(item not in health.empty)
-            return sizes
+            return self._sum_anonymous_volumes(manifest, sizes)
         if part == "database":
             for item, item_range in self.ranges[part].items():
                 is_unread = (
@@ -353,6 +357,27 @@ class LossLedger(msgspec.Struct):
         elif part not in self.ranges[part]:
             sizes[part] = {ITEMS: max(count, 1)}
         return sizes
+
+    def _sum_anonymous_volumes(self, manifest: BackupManifest, sizes: ItemSizes) -> ItemSizes:
+        """Return the sizes of the part `data` by `name_measured`. A sum that would lack a volume is left out."""
+        sums: dict[str, Counter[str]] = defaultdict(Counter)
+        unmeasured = _list_unmeasured(manifest)
+        for item, size in sizes.items():
+            name = name_measured(item)
+            if name == item or not (name in unmeasured or self.is_volatile(item)):
+                sums[name].update(size)
+        for size in (size for size in sums.values() if ITEMS in size):
+            size[ITEMS] = min(size[ITEMS], 1)  # fewer tasks are no loss by themselves
+        return {name: dict(size) for name, size in sums.items()}
+
+
+def _list_unmeasured(manifest: BackupManifest) -> set[str]:
+    """Return the measured items of the part `data` of which a backup lacks a volume, or may lack one."""
+    lacks = manifest.health("data").lacks
+    unexamined = {item.partition(":mounts of ")[2] for item in lacks}
+    entries = (entry.facts for name, entry in manifest.entries.items() if name.startswith("data/"))
+    doubtful = (f"data {facts['host']}:{facts['path']}" for facts in entries if unexamined & set(facts.get("apps", ())))
+    return set(map(name_measured, (*lacks, *doubtful)))
 
 
 def read_ledgers(

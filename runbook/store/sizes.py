@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from runbook._util.wording import plural, size
@@ -15,6 +16,8 @@ ITEMS = "items"
 _ARCHIVE = "bytes of its archive"
 _NOISE = {"files": 5, "bytes": 64 << 10, "rows": 100, _ARCHIVE: 64 << 10}
 """Up to this much of each unit may go in ordinary work, however small the item is."""
+_ANONYMOUS = re.compile(r"data [^:]+:(/@.*?)\+*")
+"""The item of an anonymous volume. That of each further task on a host has one more `+`."""
 
 
 def read_sizes(manifest: BackupManifest, part: str) -> ItemSizes:
@@ -26,6 +29,15 @@ def read_sizes(manifest: BackupManifest, part: str) -> ItemSizes:
             item = f"data {entry.facts.get('host')}:{entry.facts.get('path')}"
             sizes[item] = {_ARCHIVE: entry.size, **summary.get("sizes", {}).get(item, {})}
     return sizes
+
+
+def name_measured(item: str) -> str:
+    """Return the item under which the size of this one counts.
+
+    An anonymous volume follows its task. So those of an app at one path count together, as `data *:/@APP/INSIDE`.
+    """
+    match = _ANONYMOUS.fullmatch(item)
+    return f"data *:{match[1]}" if match else item
 
 
 def find_shrunk(earlier: ItemSizes, later: ItemSizes) -> dict[str, str]:

@@ -34,6 +34,7 @@ from runbook.site.errors import did_you_mean
 from runbook.site.values import refusal
 from runbook.store import Backup, Identities, Store
 from runbook.store.choosing import WantedItems
+from runbook.store.sizes import name_measured
 
 _SELECTORS = {
     "apps": ("apps", ("app",)),
@@ -175,7 +176,8 @@ def build_item_filters(store: Store, site: str, selection: BackupSelection) -> W
         directories = {
             f"{facts['host']}:{facts['path']}" for facts in saved if set(facts["apps"]) & set(selection.data)
         }
-        selection = replace(selection, data=(*selection.data, *directories))
+        measured = (name_measured(f"data {name}").removeprefix("data ") for name in directories)
+        selection = replace(selection, data=(*selection.data, *directories, *measured))
     return {part: partial(selection.selects, part) for part in selection.within}
 
 

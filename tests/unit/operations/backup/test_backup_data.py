@@ -23,6 +23,7 @@ import pytest
 
 from runbook.errors import BackupError, CheckFailed, HostUnreachable, NotReady, StepFailed
 from runbook.facts import disks
+from runbook.operations.backup.arguments import build_item_filters
 from runbook.operations.backup.data import part as data_part
 from runbook.operations.backup.data.beside import DataBeside
 from runbook.operations.backup.data.part import DataPart
@@ -270,7 +271,7 @@ def test_data_that_vanishes_under_its_app_is_a_loss(
     saved(part, tmp_path / "store")
     store = Store.open(tmp_path / "store")
     lost = {loss.item for loss in LossLedger.read(store, part.site.name, store.backups()[0]).losses}
-    assert lost == {f"data node1:{directory}", "data node1:/@wiki/db"}
+    assert lost == {f"data node1:{directory}", "data *:/@wiki/db"}
 
 
 def test_only_growth_needs_room_in_the_store(
@@ -1017,3 +1018,32 @@ def test_the_home_of_the_ssh_user_is_neither_saved_nor_replaced(
     plan = part.plan(earlier)
     assert [item.subject for item in plan.feasible] == [f"data node1:{home}/wiki"]
     assert "belongs to the host" in plan.differences[0].obstacle
+
+
+@pytest.mark.parametrize(("files", "is_lost"), [(1, True), (20, False)])
+def test_an_anonymous_volume_is_measured_across_hosts(
+    part: DataPart, app: dict[str, Any], fleet: Fleet, tmp_path: Path, files: int, is_lost: bool
+) -> None:
+    run_container(fleet["node1"], app, make_volume(tmp_path / "volume", "/db", 20))
+    earlier = saved(part, tmp_path / "store")
+    run_container(fleet["node2"], app, make_volume(tmp_path / "successor", "/db", files))
+    app["tasks"] = [{"id": "wiki.2", "host": "127.0.0.2"}]
+    assert "data node2:/@wiki/db" in saved(part, tmp_path / "store").manifest.health("data").holds
+    store = Store.open(tmp_path / "store")
+    backups = store.backups()[0]
+    selects = build_item_filters(store, part.site.name, BackupSelection(data=("/wiki",)))["data"]
+    lost = [loss for loss in LossLedger.read(store, part.site.name, backups).losses if loss.concerns(selects)]
+    assert [(loss.text, loss.find_copies(backups)) for loss in lost] == [("from 20 files to 1", [earlier])] * is_lost
+
+
+def test_a_host_that_cannot_be_examined_is_no_loss_of_anonymous_volumes(
+    part: DataPart, app: dict[str, Any], fleet: Fleet, tmp_path: Path
+) -> None:
+    run_container(fleet["node1"], app, make_volume(tmp_path / "small", "/db", 1))
+    run_container(fleet["node2"], app, make_volume(tmp_path / "large", "/db", 20))
+    app["tasks"].append({"id": "wiki.2", "host": "127.0.0.2"})
+    saved(part, tmp_path / "store")
+    fleet["node2"].program("docker", "exit 1")
+    assert not saved(part, tmp_path / "store").manifest.complete
+    store = Store.open(tmp_path / "store")
+    assert LossLedger.read(store, part.site.name, store.backups()[0]).losses == []
