@@ -20,6 +20,7 @@ import msgspec
 
 from runbook._util.decoding import from_builtins, from_json
 from runbook._util.paths import open_regular, read_regular
+from runbook._util.wording import size
 from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import reported
 from runbook.records.files import sync_directory
@@ -29,6 +30,8 @@ from runbook.store.layout import is_stray
 from runbook.store.manifest import Compression, Digest, Entry
 
 CHUNK = 1 << 20
+RESERVE = 32 << 20
+"""The bytes that pieces leave free on the disk, for the manifest and the ledger."""
 _DIGEST_PATH = f"{'[0-9a-f]' * 2}/{'[0-9a-f]' * 64}"
 """The pattern of the store's own files, which no stray file matches."""
 _INDEX_SUFFIXES: dict[Compression, str] = {"gzip": ".gz", "": ""}
@@ -76,13 +79,34 @@ class Blobs:
                 return known, False
         return self._write_content(chain([head], pieces), recipients, "gzip" if is_worthwhile(head) else "", expected)
 
-    def add_piece(self, content: bytes, spans: bytes, recipients: Recipients) -> tuple[str, bool]:
-        """Store a piece, always compressed, and index its `spans`. Return its stored digest, and whether it is new."""
-        entry, is_new = self._write_content([content], recipients, "gzip", None, ["gzip"])
-        with self._open_temporary_file() as (handle, name), writing(self.root):
-            _write_all(handle, _seal_spans(entry.stored, spans) + spans)
-            self._move_into_place(handle, name, self._build_spans_path(entry.stored, recipients), durable=False)
+    def add_piece(self, content: bytes, tag: str, spans: bytes, recipients: Recipients) -> tuple[str, bool]:
+        """Store a piece, always compressed, and index its `spans`. `tag` stands for its SHA-256 in the index.
+
+        Return its stored digest, and whether no file had that name. Raises BackupError; StoreFull if it would leave
+        less than `RESERVE`. The piece is then not stored.
+        """
+        if known := self.find(tag, recipients, ["gzip"]):
+            self._write_spans(known.stored, spans, recipients)
+            return known.stored, False
+        packed = bytearray()
+        recipients.encrypt(compressed([content]), packed.extend)
+        with writing(self.root):
+            free = shutil.disk_usage(self.root).free
+        if free < len(packed) + RESERVE:
+            raise StoreFull(f"{self.root} has only {size(free)} free", "make room on that disk")
+        entry = Entry(tag, len(content), hashlib.sha256(packed).hexdigest(), compression="gzip")
+        is_new = not self.path(entry.stored).exists()
+        self._write_file(self._build_index_path(tag, recipients, "gzip"), msgspec.json.encode(entry), durable=False)
+        self._write_spans(entry.stored, spans, recipients)
+        self._write_file(self.path(entry.stored), bytes(packed), durable=True)
         return entry.stored, is_new
+
+    def remove_pieces(self, pieces: Iterable[str]) -> None:
+        """Delete pieces that no backup uses, and their index files. Raises BackupError."""
+        with writing(self.root):
+            for stored in pieces:
+                self.path(stored).unlink()
+            self.tidy_index()
 
     def find_spans(self, stored: str, recipients: Recipients) -> bytes:
         """Return the spans of a piece; nothing if it has other recipients, or its index is missing or damaged."""
@@ -107,17 +131,11 @@ class Blobs:
         return decompress_piece(data, limit)
 
     def _write_content(
-        self,
-        chunks: Iterable[bytes],
-        recipients: Recipients,
-        compression: Compression,
-        expected: str | None,
-        forms: Iterable[Compression] = _INDEX_SUFFIXES,
+        self, chunks: Iterable[bytes], recipients: Recipients, compression: Compression, expected: str | None
     ) -> tuple[Entry, bool]:
         """Compress, encrypt and store a content, and index it. Return its entry, and whether the content is new.
 
-        A stored file in one of `forms` is reused. Raises BackupError if it cannot be written, or if its SHA-256 is not
-        `expected`.
+        Raises BackupError if it cannot be written, or if its SHA-256 is not `expected`.
         """
         content, stored, length = hashlib.sha256(), hashlib.sha256(), 0
         is_verbatim = not (recipients.keys or compression)
@@ -143,16 +161,21 @@ class Blobs:
                     f"a file for the backup arrived with SHA-256 {sha256}, not {expected}",
                     "check whether the original is damaged or was changed during the backup, then repeat this command",
                 )
-            if known := self.find(sha256, recipients, forms):
+            if known := self.find(sha256, recipients):
                 return known, False
             entry = Entry(sha256, length, sha256 if is_verbatim else stored.hexdigest(), compression=compression)
             self._move_into_place(handle, name, self.path(entry.stored))
-        with self._open_temporary_file() as (handle, name), writing(self.root):
-            _write_all(handle, msgspec.json.encode(entry))
-            self._move_into_place(
-                handle, name, self._build_index_path(sha256, recipients, compression), durable=False
-            )  # checked on use
+        index = self._build_index_path(sha256, recipients, compression)
+        self._write_file(index, msgspec.json.encode(entry), durable=False)  # checked on use
         return entry, True
+
+    def _write_spans(self, stored: str, spans: bytes, recipients: Recipients) -> None:
+        self._write_file(self._build_spans_path(stored, recipients), _seal_spans(stored, spans) + spans, durable=False)
+
+    def _write_file(self, path: Path, data: bytes, *, durable: bool) -> None:
+        with self._open_temporary_file() as (handle, name), writing(self.root):
+            _write_all(handle, data)
+            self._move_into_place(handle, name, path, durable=durable)
 
     def sync(self) -> None:
         """Make the names of the files durable, as their contents are. Raises OSError."""

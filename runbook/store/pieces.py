@@ -8,16 +8,17 @@ file is a list, which is not encrypted: each line has a piece's digest, and an o
 from __future__ import annotations
 
 import hashlib
+import hmac
 import re
 import sqlite3
 import struct
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from runbook.errors import BackupError
+from runbook.errors import BackupError, StoreFull
 from runbook.events import reported
 from runbook.store.blobs import CHUNK, Blobs
 from runbook.store.encryption import Identities, Recipients
@@ -35,7 +36,7 @@ _MOST_READ = 8 * STRETCH
 
 _BLOCK = 512
 _RECORD = struct.Struct("!16sI")
-"""A span in the index: the beginning of its SHA-256, and its length."""
+"""A span in the index: the beginning of its HMAC, and its length."""
 _LINE = re.compile(rb"([0-9a-f]{64}) (\d{1,8}) (\d{1,8})")
 
 
@@ -102,14 +103,22 @@ def _group_by_stretch(extents: Iterable[Extent]) -> Iterator[tuple[int, dict[str
 
 @dataclass
 class ArchiveWriter:
-    """Stores one archive. `new_bytes`: the size of the pieces that the store did not have."""
+    """Stores one archive. `new_bytes`: the size of the pieces that the store did not have.
+
+    `key`: that of the HMACs by which the index names spans and pieces.
+    """
 
     blobs: Blobs
     recipients: Recipients
+    key: bytes = field(repr=False)
     new_bytes: int = 0
+    _created: list[str] = field(default_factory=list)
 
     def add(self, chunks: Iterable[bytes], previous: Entry | None) -> Entry:
-        """Store an archive with the pieces of `previous`, and return its entry. Raises like `Blobs.add`."""
+        """Store an archive with the pieces of `previous`, and return its entry.
+
+        Raises like `Blobs.add`. Before StoreFull it deletes its new pieces, so that the backup can still be finished.
+        """
         content, length = hashlib.sha256(), 0
 
         def measured() -> Iterator[bytes]:
@@ -126,6 +135,9 @@ class ArchiveWriter:
                 extents = self._store_spans(measured(), known)
                 lines = (f"{piece} {offset} {count}\n".encode() for piece, offset, count in extents)
                 listed, _ = self.blobs.add(lines, Recipients())
+        except StoreFull:
+            self.blobs.remove_pieces(self._created)
+            raise
         except sqlite3.OperationalError as error:
             raise BackupError(f"a temporary index cannot be written: {error}", "make room in /var/tmp") from error
         return Entry(
@@ -159,7 +171,7 @@ class ArchiveWriter:
         reused: set[str] = set()
         passed = to_read = 0
         for span in spans:
-            digest = hashlib.sha256(span).digest()[:16]
+            digest = hmac.digest(self.key, span, "sha256")[:16]
             row = known.execute("SELECT piece, start, piece_size FROM spans WHERE digest = ?", (digest,)).fetchone()
             if row and row[0] not in reused and to_read < _MOST_READ:
                 reused.add(row[0])
@@ -182,8 +194,10 @@ class ArchiveWriter:
         """Store `data` as a piece, unless it is empty. Return the extents with its name filled in."""
         if not data:
             return extents
-        name, is_new = self.blobs.add_piece(bytes(data), bytes(records), self.recipients)
+        tag = hmac.digest(self.key, data, "sha256").hex()
+        name, is_new = self.blobs.add_piece(bytes(data), tag, bytes(records), self.recipients)
         if is_new:
+            self._created.append(name)
             self.new_bytes += len(data)
         return [extent._replace(piece=extent.piece or name) for extent in extents]
 

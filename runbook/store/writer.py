@@ -8,6 +8,7 @@ import uuid
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -19,6 +20,7 @@ from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
 from runbook.store.encryption import Recipients
 from runbook.store.health import PartHealth
+from runbook.store.index_key import load_index_key
 from runbook.store.layout import MANIFEST, STATEMENT, TIME
 from runbook.store.manifest import FORMAT, BackupManifest, Entry, check_name
 from runbook.store.pieces import ArchiveWriter
@@ -70,9 +72,12 @@ class BackupWriter:
         return self._register_entry(name, entry, facts)
 
     def add_archive(self, name: str, chunks: Iterable[bytes], previous: Entry | None, **facts: Any) -> Entry:
-        """Like `add`, for a tar archive. It is stored in pieces, and shares those of `previous` that still fit."""
+        """Like `add`, for a tar archive. It is stored in pieces, and shares those of `previous` that still fit.
+
+        Add one archive at a time: one that fills the disk deletes its new pieces, which another might share.
+        """
         check_name(name)
-        archive = ArchiveWriter(self.store.blobs, self.recipients)
+        archive = ArchiveWriter(self.store.blobs, self.recipients, self._index_key)
         entry = archive.add(chunks, previous)
         with self._counting:
             self.new_bytes += archive.new_bytes
@@ -104,6 +109,11 @@ class BackupWriter:
             staged.rename(root / "backups" / name)
             files.sync_directory(root / "backups")
         return self.store.backup(name)
+
+    @cached_property
+    def _index_key(self) -> bytes:
+        """An unencrypted backup hides nothing, so it needs no secret."""
+        return load_index_key() if self.recipients.keys else b""
 
     def _register_entry(self, name: str, entry: Entry, facts: dict[str, Any]) -> Entry:
         check_name(name)

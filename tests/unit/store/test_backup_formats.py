@@ -168,7 +168,10 @@ def test_backups_of_format_3_are_read() -> None:
 
 @needs_program("age", "jq")
 @pytest.mark.parametrize("is_encrypted", [True, False])
-def test_the_commands_of_the_page_read_a_backup(store: Store, tmp_path: Path, is_encrypted: bool) -> None:
+def test_the_commands_of_the_page_read_a_backup(
+    store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_encrypted: bool
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     key = pyrage.x25519.Identity.generate()
     (tmp_path / "key").write_text(f"{key}\n")
     archive = subprocess.run(["tar", "-c", "store.json"], cwd=store.root, capture_output=True, check=True).stdout

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 import random
+import shutil
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyrage
 import pytest
 
-from runbook.errors import BackupError
+from runbook.errors import BackupError, StoreFull
+from runbook.events import Event
 from runbook.store import Backup, Identities, Recipients, Store, pieces
 from runbook.store.extraction import extract
 
@@ -23,6 +27,7 @@ RECIPIENTS = Recipients((str(KEY.to_public()),))
 @pytest.fixture
 def store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Store:
     """A store without the private key."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     for name in ("SPAN", "PIECE", "STRETCH", "SMALLEST", "_MOST_READ"):
         monkeypatch.setattr(pieces, name, getattr(pieces, name) // 64)
     return Store.create(tmp_path / "store")
@@ -120,6 +125,49 @@ def test_a_damaged_index_and_other_keys_reuse_nothing(store: Store) -> None:
         path.write_bytes(indexed[:32] + indexed[52:])  # shifts all offsets
     encrypted = back_up(store, files)
     assert not back_up(store, files, Recipients()).stored_files() & encrypted.stored_files()
+
+
+def test_an_encrypted_store_has_no_digest_that_confirms_a_guess(store: Store) -> None:
+    files = make_files(20, 50_000)
+    backup = back_up(store, files)
+    used = {extent.piece for extent in pieces.read_list(store.blobs, backup.entry(NAME))}
+    guesses = [*pieces.split_archive([pack(files)])]
+    guesses += [store.blobs.read_piece(piece, Identities((KEY,)), 1 << 20) for piece in used]
+    visible = b"".join(bytes(path) + path.read_bytes() for path in store.root.rglob("*") if path.is_file())
+    digests = [hashlib.sha256(guess).digest()[:16] for guess in guesses]
+    assert not [digest for digest in digests if digest in visible or digest.hex().encode() in visible]
+
+
+def test_the_key_of_the_index_is_private_and_needed_only_for_reuse(store: Store, tmp_path: Path) -> None:
+    files = make_files(20, 50_000)
+    first = back_up(store, files)
+    key = tmp_path / "config/runbook/index.key"
+    assert key.stat().st_mode & 0o777 == 0o600
+    key.unlink()
+    assert with_key(first).read(NAME) == pack(files)
+    second = back_up(store, files)
+    assert not second.stored_files() & first.stored_files()
+    third = back_up(store, files)
+    assert third.stored_files() - second.stored_files() <= {third.entry(NAME).stored}
+
+
+def test_a_key_that_cannot_be_kept_costs_only_room(store: Store, tmp_path: Path, emitted: list[Event]) -> None:
+    (tmp_path / "config").touch()
+    files = make_files(3, 50_000)
+    assert not back_up(store, files).stored_files() & back_up(store, files).stored_files()
+    assert "index.key" in str(emitted)
+
+
+def test_a_full_store_keeps_the_pieces_of_earlier_backups(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without the index, the same pieces are written again under the same names."""
+    files = make_files(20, 50_000)
+    earlier = back_up(store, files, Recipients())
+    shutil.rmtree(store.root / "index")
+    free = iter([10**10, 10**10, 0])
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=next(free)))
+    with pytest.raises(StoreFull):
+        back_up(store, files, Recipients())
+    assert earlier.faults() == {}
 
 
 def test_extract_joins_the_pieces(store: Store, tmp_path: Path) -> None:

@@ -64,8 +64,9 @@ class DataSaver:
             try:
                 self._require_room(name)
                 sizes[name.item], messages = self._save_directory(writer, name)
-            except StoreFull:
-                raise
+            except StoreFull as error:
+                self._lacks[name.item] = f"{error.message}; {self._advise_making_room(name)}"
+                continue
             except ARCHIVE_ERRORS as error:
                 self._lacks[name.item] = error.message
                 continue
@@ -135,11 +136,14 @@ class DataSaver:
         return max(0, self._usage[name] - self._recall_usage(name))
 
     def _require_room(self, name: AppDirectory) -> None:
-        """Raise BackupError if a place would fill the store's disk, on which all other parts would then be lost."""
+        """Raise BackupError if a place has grown by more than the store's disk has free. That saves its transfer."""
         needed, free = self._estimate_growth(name), _measure_free_space(self._root)
         if needed > free:
-            advice = f"make room there, {advise_excluding(min(self._survey.owners[name]))}"
+            advice = self._advise_making_room(name)
             raise BackupError(f"it needs about {size(needed)}, and {self._root} has {size(free)} free; {advice}")
+
+    def _advise_making_room(self, name: AppDirectory) -> str:
+        return f"make room there, {advise_excluding(min(self._survey.owners[name]))}"
 
     def _save_directory(self, writer: BackupWriter, name: AppDirectory) -> tuple[dict[str, int], list[str]]:
         """Add a place's archive to `writer`. Return its counts of files, bytes and logs, and tar's warnings."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import re
@@ -31,7 +32,7 @@ from runbook.operations.backup.database.part import DatabasePart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
-from runbook.store import Backup, Recipients, Store
+from runbook.store import Backup, Recipients, Store, blobs
 from runbook.store.ledger import LossLedger
 from runbook.store.losses import losses
 from tests.support.hosts.loopback import Fleet
@@ -1047,3 +1048,31 @@ def test_a_host_that_cannot_be_examined_is_no_loss_of_anonymous_volumes(
     assert not saved(part, tmp_path / "store").manifest.complete
     store = Store.open(tmp_path / "store")
     assert LossLedger.read(store, part.site.name, store.backups()[0]).losses == []
+
+
+@pytest.mark.parametrize("is_quota", [False, True])
+def test_data_that_fills_the_store_fails_alone_and_leaves_no_piece(
+    part: DataPart, directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_quota: bool
+) -> None:
+    """The file is rewritten, so the directory has not grown."""
+    monkeypatch.setattr("runbook.store.pieces.PIECE", 1 << 20)
+    (directory / "film").write_bytes(os.urandom(4 << 20))
+    earlier = saved(part, tmp_path / "store")
+    (directory / "film").write_bytes(os.urandom(4 << 20))
+    before, write = set(earlier.blobs.root.glob("files/*/*")), blobs._write_all
+
+    def is_full() -> bool:
+        return len(set(earlier.blobs.root.glob("files/*/*")) - before) >= 2
+
+    def write_within_quota(handle: int, data: bytes) -> None:
+        if is_full():
+            raise OSError(errno.EDQUOT, os.strerror(errno.EDQUOT))
+        write(handle, data)
+
+    if is_quota:
+        monkeypatch.setattr(blobs, "_write_all", write_within_quota)
+    else:
+        monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=10**7 if is_full() else 10**10))
+    backup = saved(part, tmp_path / "store")
+    assert backup.manifest.health("data").lacks[f"data node1:{directory}"].endswith("add /wiki to backups.exclude")
+    assert (set(earlier.blobs.root.glob("files/*/*")), earlier.faults()) == (before, {})
