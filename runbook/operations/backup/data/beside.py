@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
 from runbook.errors import BackupError
@@ -68,16 +68,19 @@ class DataBeside(DataPart):
 
     def _locate_copies(self, backup: Backup) -> dict[AppDirectory, DataTarget]:
         """Return the target at or below `into` for each selected directory that is not within another."""
-        saved = self._select_saved(backup)
-        sources = [source for source in saved if not any(other.contains(source) for other in saved.keys() - {source})]
+        origins = {name: DataOrigin.of(backup, name.entry) for name in self._select_saved(backup)}
+        on_host = {name: AppDirectory(name.host, origin.source or origin.path) for name, origin in origins.items()}
+        sources = [name for name, place in on_host.items() if not _is_within_another(place, on_host.values())]
         copies = {}
         for source in sources:
             self._require_finished(backup, source)
             place = AppDirectory(source.host, self._into)
             if any(other.host == source.host and other != source for other in sources):
-                place = AppDirectory(source.host, self._into + source.path)
+                # The copy of an anonymous volume already has the mount point of one that was mounted within it.
+                path = on_host[source].path if _is_within_another(source, sources) else source.path
+                place = AppDirectory(source.host, self._into + path)
             state = place.examine(self.hosts)
-            kind = AppFile if DataOrigin.of(backup, source.entry).is_file else AppDirectory
+            kind = AppFile if origins[source].is_file else AppDirectory
             copies[source] = DataTarget(kind(source.host, state.resolved), source.entry, state, {}, set())
         return copies
 
@@ -94,6 +97,10 @@ class DataBeside(DataPart):
         for path in (*live, *place.mounts(self.hosts)):
             if overlap(path, resolved) and places.is_app_data(path):
                 raise BackupError(f"{place} overlaps {path}, to which an app or a container writes", _HINT)
+
+
+def _is_within_another(directory: AppDirectory, others: Iterable[AppDirectory]) -> bool:
+    return any(other != directory and other.contains(directory) for other in others)
 
 
 def _build_difference(target: DataTarget, summary: str) -> Difference:

@@ -18,7 +18,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from runbook.facts.disks import DiskUsage
+from runbook.facts.files import DirectoryEntries
 from runbook.operations.backup.data.directory import WORK, WORK_STAGED, WORK_SWITCH, XATTRS, AppDirectory
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 
 # The app can write to the directory, so root follows no link there.
@@ -115,6 +118,14 @@ class MountedDirectory(AppDirectory):
 
     def name_former(self, now: datetime) -> str:
         return f"{self.path}/{WORK}/before-restore-{now:%Y%m%dT%H%M%SZ}"
+
+    def measure_former(self, hosts: Hosts) -> int:
+        """Return the bytes of the files that a restore would pack. Raises FactUnknown."""
+        host = hosts.reading(self.host)
+        total, staged = (host.value(DiskUsage(path)) or 0 for path in (self.path, self.staged.path))
+        entries = host.value(DirectoryEntries(self.path)) or ()
+        packed = sum(file.size for file in entries if file.path.startswith(f"{self.path}/{WORK}."))
+        return max(0, total - staged - packed)
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`. An earlier switch can then not be continued."""

@@ -65,7 +65,7 @@ class DataTarget:
     """A directory, with the links in its path resolved, and the entry that belongs there.
 
     `covers`: the state of each saved directory that is this one or lies within it. `apps` write to any of them.
-    `volume`: the one of Docker that must exist first. `obstacle`: why it cannot be restored in place.
+    `volume`: the one of Docker that must exist first. `obstacle`: why it is not restored, and what to do.
     """
 
     directory: AppDirectory
@@ -143,8 +143,7 @@ class DataPart(RestorablePart):
             directory = target.directory
             difference = self._compare_directory(backup, target)
             if difference and target.obstacle:
-                advice = f"restore it with --data {min(target.apps)} --into PATH, and copy the files"
-                differences.append(replace(difference, obstacle=f"{target.obstacle}; {advice}"))
+                differences.append(replace(difference, obstacle=target.obstacle))
             elif difference:
                 differences.append(difference)
                 replaced.append(target)
@@ -307,9 +306,8 @@ class DataPart(RestorablePart):
             raise BackupError(f"backup {backup.id} has no data of {min(unknown)}", "use another backup")
         chosen = {directory: apps for directory, apps in saved.items() if not named or apps & named}
         empty = backup.manifest.health(self.name).empty
-        for origin, apps in origins.items():
-            # The part `database` needs MySQL to run, so its further mounts are restored only by name.
-            if (origin.inside and origin.name.item in empty) or (mysql_app(self.site) in apps and not named):
+        for origin in origins:
+            if origin.inside and origin.name.item in empty:
                 chosen.pop(origin.name, None)
         for directory, apps in chosen.items():
             backup.entry(directory.entry)  # its facts must match its name, which has no `..`
@@ -343,6 +341,8 @@ class DataPart(RestorablePart):
             if is_persistent_volume(place.path) and state.kind == "absent":
                 obstacle = "Mesos has removed this persistent volume, and a new one has another path"
             obstacle = obstacle or self._find_objection(backup, directory, place, resolved)
+            if obstacle:
+                obstacle += f"; restore it with --data {min(saved[directory])} --into PATH, and copy the files"
             if outer := next(
                 (item for item in targets if item.directory.contains(resolved) and not item.obstacle), None
             ):
@@ -353,6 +353,11 @@ class DataPart(RestorablePart):
                 resolved = MountedDirectory(resolved.host, resolved.path, backup.entry(directory.entry).sha256)
             covers = {place: state}
             targets.append(DataTarget(resolved, directory.entry, state, covers, saved[directory], volume, obstacle))
+        mysql = mysql_app(self.site)
+        for target in targets:
+            if mysql in target.apps and not (target.obstacle or self.selection.data):
+                advice = f"scale {', '.join(sorted(target.apps))} to 0, and restore it with --data {mysql}"
+                target.obstacle = f"MySQL mounts it, and must run for the part database; afterwards {advice}"
         return targets
 
     def _locate(self, backup: Backup, name: AppDirectory) -> tuple[AppDirectory, str, str]:
@@ -482,13 +487,15 @@ class DataPart(RestorablePart):
         return self._check_room(backup, plan, target)
 
     def _check_room(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
-        """Check that the target's disk has room for all directories that the plan unpacks there."""
+        """Check that the target's disk has room for all that the plan unpacks there, and packs in a mount point."""
         host = target.directory.host
         needed, free = 0, target.directory.examine(self.hosts).disk.available
         for other in plan.replaced:
             if (other.directory.host, other.state.disk.mount) != (host, target.state.disk.mount) or other.is_continued:
                 continue
             needed += backup.entry(other.entry).size
+            if isinstance(other.directory, MountedDirectory):
+                needed += other.directory.measure_former(self.hosts)
             if other.state.staged:  # what an interrupted restore has unpacked is removed
                 free += self.hosts.reading(host).value(DiskUsage(other.directory.staged.path)) or 0
         return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)

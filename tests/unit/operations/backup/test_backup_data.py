@@ -1076,3 +1076,41 @@ def test_data_that_fills_the_store_fails_alone_and_leaves_no_piece(
     backup = saved(part, tmp_path / "store")
     assert backup.manifest.health("data").lacks[f"data node1:{directory}"].endswith("add /wiki to backups.exclude")
     assert (set(earlier.blobs.root.glob("files/*/*")), earlier.faults()) == (before, {})
+
+
+def test_a_mount_point_needs_room_to_pack_its_former_files(
+    part: DataPart, mounted: MountPoint, server: SshServer
+) -> None:
+    (mounted.path / "film").write_bytes(os.urandom(4 << 20))
+    (mounted.path / ".runbook-restore.before-restore-20260101T000000Z.tar").write_bytes(os.urandom(4 << 20))
+    set_free_space(server, mounted.path, 5 * 10**6)
+    with pytest.raises(CheckFailed, match=r"8\.\d MB needed"):
+        restored(part, mounted.backup)
+
+
+def test_a_directory_of_mysql_is_listed_and_restored_only_by_name(
+    part: DataPart, app: dict[str, Any], apps: dict[str, Any], directory: Path, tmp_path: Path
+) -> None:
+    images = {part.site.mysql.image: SimpleNamespace(tag="mysql:5.7")}
+    part = with_parameters(part, images=images)
+    apps["/mysql"] = app | {"id": "/mysql"}
+    backup = saved(part, tmp_path / "store")
+    assert part.compare(backup) == ()
+    (directory / "later").touch()
+    plan = part.plan(backup)
+    assert (plan.feasible, plan.requests) == ([], ())
+    assert [item.obstacle.rpartition("with ")[2] for item in plan.differences] == ["--data /mysql"]
+    part.selection = BackupSelection(data=("/mysql",))
+    restored(part, backup)
+    assert not (directory / "later").exists()
+
+
+def test_into_unpacks_an_anonymous_volume_that_is_mounted_in_another(
+    part: DataPart, app: dict[str, Any], server: SshServer, tree: Path, tmp_path: Path
+) -> None:
+    volumes = make_volume(tmp_path / "outer", "/db", 1), make_volume(tmp_path / "inner", "/db/log", 2)
+    (tmp_path / "outer/log").mkdir()
+    run_container(server, app, *volumes)
+    restored(beside(part, tree / "copy"), saved(part, tmp_path / "store"))
+    assert (tree / "copy/@wiki/db/0").exists()
+    assert Path(f"{tree}/copy{tmp_path}/inner/1").exists()
