@@ -132,7 +132,7 @@ class MemberGuard:
 
         `starts`: the member will run afterwards, so its vote must not pass over the data of another one.
         """
-        ensemble = ensemble_of(self.site, self._read_running_members())
+        ensemble = ensemble_of(self.site, self._read_running_members(), host if starts else "")
         if host not in self._members:
             return ensemble.can_spare_former(host)
         spared = ensemble.can_spare(host)

@@ -167,11 +167,12 @@ def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:
     return running
 
 
-def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
+def ensemble_of(site: Site, running: Mapping[str, RunningMember], starting: str = "") -> Ensemble:
     """Query all members, and add the processes, member lists and groups that `running` has from their hosts.
 
     If they may be electing a leader, wait for the result: a restart would otherwise find "no quorum to lose". An
     election is limited by initLimit (ZooKeeper Administrator's Guide), so a longer state without a leader is an outage.
+    Nothing is awaited for `starting`, a stopped member that has served: its start is safe whoever is elected.
     """
     grouped = next((member.config for member in running.values() if member.config.groups), None)
 
@@ -193,6 +194,8 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
         )
 
     election = max(site.values_in_use("zookeeper.init_limit")) * max(site.values_in_use("zookeeper.tick_time")) / 1000
+    if (own := running.get(starting)) and own.has_served and not (own.pid or own.unnamed):
+        election = 0
     asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)
     return Ensemble(tuple(map(completed, asked.members)), grouped)
 

@@ -473,3 +473,13 @@ def test_the_data_of_others_matter_only_for_a_member_that_may_start(monkeypatch:
     assert not guard.MemberGuard(site()).can_spare("node1", starts=True).holds
     monkeypatch.setattr(guard, "ensemble_of", lambda *_: ensemble(HANGING, EMPTY, FULL))
     assert guard.MemberGuard(site()).can_spare("node1", starts=True).text.startswith("cannot tell whether node1 votes")
+
+
+@pytest.mark.parametrize(("pid", "has_served", "waits"), [("", True, False), ("", False, True), ("7", True, True)])
+def test_only_the_start_of_a_member_that_has_served_awaits_no_election(
+    pid: str, has_served: bool, waits: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answers = iter([ensemble(WAITING, WAITING, REFUSING), led(3, 2)])
+    monkeypatch.setattr(Ensemble, "ask", lambda _: next(answers))
+    members = ensemble_of(site(3), {"node3": RunningMember(pid, "", ZooCfg(""), has_served)}, starting="node3")
+    assert bool(members.leaders) is waits
