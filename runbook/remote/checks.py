@@ -14,7 +14,9 @@ from __future__ import annotations
 import html
 import textwrap
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import compress
@@ -50,6 +52,7 @@ if TYPE_CHECKING:
 
 NOT_ANSWERING = (EndpointUnreachable, EndpointTimeout, NotReady, NoLeader, LeaderUnreachable, HostUnreachable)
 """Errors that leave a claim undecided: the service or host that could decide it does not answer."""
+_IS_BROKEN = ContextVar("is_broken", default=False)
 
 
 @dataclass(frozen=True)
@@ -189,6 +192,21 @@ class CheckResult:
         return f" ({self.verdict_text})" if self.verdict is Verdict.NOT_EVALUATED else ""
 
 
+@contextmanager
+def known_broken(is_broken: bool) -> Iterator[None]:
+    """Set the answer of `is_known_broken` for the block."""
+    token = _IS_BROKEN.set(is_broken)
+    try:
+        yield
+    finally:
+        _IS_BROKEN.reset(token)
+
+
+def is_known_broken() -> bool:
+    """Return whether the running verify has found the cause of a failure, so that no wait will end it."""
+    return _IS_BROKEN.get()
+
+
 def check(
     name: str,
     probe: Callable[[], CheckOutcome],
@@ -202,7 +220,8 @@ def check(
 
     In apply mode `probe` is called every `interval` seconds for up to `deadline` seconds, in verify mode for a tenth of
     that time, and in plan mode once. A `final` outcome ends the polling. A RunbookError from `probe` counts as an
-    outcome (`CheckOutcome.of_error`). A plan and a verify do not wait for a host that has been found silent.
+    outcome (`CheckOutcome.of_error`). A plan and a verify do not wait for a host that has been found silent, and a
+    verify not at all while the cluster `is_known_broken`.
 
     A plan tolerates a claim that does not hold yet, unless its outcome `blocks`. `required` is for a claim that an
     apply needs and does not establish: a plan waits for it as long as an apply, and every failure blocks.
@@ -210,7 +229,7 @@ def check(
     Raises CheckFailed in apply mode if the claim does not hold in the end, unless it is `CheckOutcome.not_evaluated`.
     """
     started = time.monotonic()
-    timeout = {Mode.APPLY: deadline, Mode.VERIFY: deadline / 10, Mode.PLAN: 0.0}[mode]
+    timeout = {Mode.APPLY: deadline, Mode.VERIFY: 0.0 if is_known_broken() else deadline / 10, Mode.PLAN: 0.0}[mode]
     if required and mode is Mode.PLAN:
         timeout = deadline
     if mode is not Mode.APPLY:  # an apply may be waiting for just that host

@@ -10,6 +10,7 @@ from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.errors import NotReady, ServiceError, TunnelFailed
+from runbook.remote.checks import is_known_broken
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.routed_kazoo import KazooClient, connection_errors
 from runbook.secrets import Secret
@@ -45,6 +46,8 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
                 hint = "check that the hosts are up, and that no firewall blocks this port"
                 raise NotReady(message, hint).blaming(*blamed)
         raise NotReady(f"{ensemble}: no member listens", hint)
+    if is_known_broken():
+        timeout = min(timeout, ANSWER_TIMEOUT)
     identities = {("digest", digest.reveal()) for digest in digests}
     client = KazooClient(members, timeout=timeout, logger=LOG, first=listening, auth_data=identities)
     try:

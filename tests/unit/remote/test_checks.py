@@ -21,7 +21,7 @@ from runbook.errors import (
     RunbookError,
     UnexpectedAnswer,
 )
-from runbook.remote.checks import CheckOutcome, check
+from runbook.remote.checks import CheckOutcome, check, known_broken
 from runbook.remote.modes import Mode, Verdict
 
 
@@ -188,3 +188,10 @@ def test_a_long_answer_is_shortened_in_the_progress_but_not_in_the_result(emitte
     assert "HTTP ERROR 503" in emitted[0]["step"]
     assert len(emitted[0]["step"]) < 160
     assert emitted[-1]["evidence"] == answer
+
+
+@pytest.mark.parametrize(("mode", "holds"), [(Mode.VERIFY, False), (Mode.APPLY, True)])
+def test_only_a_verify_stops_waiting_once_a_cause_is_known(mode: Mode, holds: bool) -> None:
+    with known_broken(True):
+        assert check("three", after(3), mode=mode, interval=0.01).holds is holds
+    assert check("three", after(3), mode=mode, interval=0.01).holds

@@ -13,6 +13,7 @@ class Failure:
 
     hosts: where it happened; also a service or an app. places: such as `section 5.2`.
     steps: the labels of the failed steps. claims: the names of the failed checks.
+    sequels: the checks and steps of later chapters that failed, and for which no other cause was found.
     logs: what programs printed on the first of the `hosts`.
     state: pairs of a host and what became of it. parameters: as `runbook.site.suspects.Suspect`.
     error_hints: those of the errors that ended its sections, such as the way on after a rollback.
@@ -30,6 +31,7 @@ class Failure:
     places: list[str] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)
     claims: list[str] = field(default_factory=list)
+    sequels: list[str] = field(default_factory=list)
     logs: list[str] = field(default_factory=list)
     state: list[tuple[str, str]] = field(default_factory=list)
     parameters: list[Entry] = field(default_factory=list)
@@ -66,6 +68,7 @@ class Failure:
         self.places += other.places
         self.steps += other.steps
         self.claims += other.claims
+        self.sequels += other.sequels
         self.error_hints += other.error_hints
         self.state += other.state
         self.parameters += other.parameters

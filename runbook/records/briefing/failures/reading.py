@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 
 from runbook import outcomes
 from runbook._released import old_blame
@@ -93,7 +94,13 @@ def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section
         if chapter.format <= old_blame.LAST_FORMAT:
             failure.is_of_old_format = True
             failure.blamed = old_blame.find_blamed(failure, record.history.hosts)
-    failures = _add_related_findings(record, failures, _read_diagnosis(record, chapter, section))
+    findings = _read_diagnosis(record, chapter, section)
+    sequels = []
+    if not record.verbose and _has_only_earlier_causes(record, chapter, findings):
+        sequels = [failure for failure in failures if _may_be_sequel(failure, record.history.hosts)]
+    failures = _add_related_findings(record, [failure for failure in failures if failure not in sequels], findings)
+    if sequels:
+        failures[-1].sequels += [name for failure in sequels for name in (*failure.claims, *failure.steps)]
     for failure in failures:
         failure.link = record.links.of(section)
     return failures
@@ -211,6 +218,24 @@ def _read_diagnosis(record: ShownRecord, chapter: ChapterHistory, section: Secti
             finding = replace(finding, command="")
         findings.append(finding)
     return findings
+
+
+def _has_only_earlier_causes(record: ShownRecord, chapter: ChapterHistory, findings: Sequence[Finding]) -> bool:
+    """Return whether a verify has found problems for a chapter, and all of them for an earlier one too."""
+    earlier = {run.number for run in takewhile(lambda run: run is not chapter, record.history.last_runs)}
+    known = {
+        (row.get("id"), row["subject"])
+        for result in record.history.results
+        if result["title"] == "Causes" and result["chapter"] in earlier
+        for row in result["rows"]
+    }
+    problems = {(finding.id, finding.subject) for finding in findings if finding.severity == Severity.PROBLEM}
+    return bool(problems) and problems <= known
+
+
+def _may_be_sequel(failure: Failure, hosts: Collection[str]) -> bool:
+    """Return whether a failure is that of a check or step which concerns a service as a whole, and no single host."""
+    return bool(failure.claims or failure.steps) and not failure.logs and set(hosts).isdisjoint(failure.hosts)
 
 
 def _add_related_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:

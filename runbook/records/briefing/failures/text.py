@@ -53,6 +53,8 @@ def _format_failure(record: ShownRecord, failure: Failure) -> Iterator[Line]:
     if failure.claims:
         label = "explains the failed check" if failure.is_dead_host else "failed check"
         yield Line(f"{label}: {_abbreviate_names(record, failure.claims)}", 1)
+    if failure.sequels:
+        yield Line(f"also failed, with no other cause found: {_abbreviate_names(record, failure.sequels)}", 1)
     yield from (Line(text, 1) for text in _format_suspected_parameters(record, failure.parameters))
     for text, hosts in _group_names_by_text(failure.state).items():
         yield Line(f"{record.hosts(hosts)}: {text}", 1)

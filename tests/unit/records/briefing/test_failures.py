@@ -383,3 +383,25 @@ def test_hint_of_the_error_does_not_displace_that_of_a_step():
         "  hint: start sshd",
         "  hint: restore the rest",
     ]
+
+
+@pytest.mark.parametrize(("subject", "entries"), [("node2", 2), ("node3", 3)])
+def test_a_verify_names_under_one_cause_what_failed_in_later_chapters_that_have_no_other(subject, entries):
+    def chapter(number, claim, killed):
+        row = {"subject": killed, "cause": "it was killed", "evidence": killed, "hint": "", "severity": "problem"}
+        events = [
+            {"event": "chapter_started", "title": number, "mode": "verify"},
+            {"event": "section_started", "title": number},
+            {"event": "check", "name": claim, "holds": False, "evidence": f"not so: {claim}"},
+            {"event": "result", "title": "Causes", "kind": "findings", "rows": [{**row, "id": "daemon.killed"}]},
+            {"event": "section_finished", "outcome": "failed", "seconds": 1},
+        ]
+        return [{**event, "chapter": number, "section": f"{number}.1"} for event in events]
+
+    opening = {**dict.fromkeys(OPENED), "mode": "verify", "format": FORMAT, "parameters": {"hosts": HOSTS}}
+    events = [{"event": "record_opened", **opening}]
+    events += [*chapter("1", "a member leads", "node2"), *chapter("2", "a master leads", subject)]
+    history = History.of({"time": "2027-01-01T00:00:00Z", **event} for event in events)
+    lines = plain(failures.lines(ShownRecord(Path("outputs/r"), history)), 1000)
+    assert sum(line.startswith("✗") for line in lines) == entries
+    assert ("  also failed, with no other cause found: a master leads" in lines) is (subject == "node2")
