@@ -21,6 +21,7 @@ from kazoo.exceptions import BadVersionError, KazooException, NodeExistsError, N
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import CREATOR_ALL_ACL
 
+from runbook._util.decoding import from_json
 from runbook._util.wording import first, plural
 from runbook.errors import SecretError
 from runbook.records import index, record, verification
@@ -243,7 +244,7 @@ def _read_anchors(client: KazooClient, path: str) -> tuple[list[Anchor], int]:
     if not data:  # created by hand, with an ACL
         return [], status.version
     try:
-        return msgspec.json.decode(data, type=list[Anchor]), status.version
+        return from_json(data, list[Anchor]), status.version
     except msgspec.MsgspecError as error:
         raise UnreadableAnchors(
             f"{path} cannot be read ({error}), and is left as it is; update the runbook, or save and delete that znode"

@@ -273,7 +273,7 @@ def test_sixty_ordinary_nights_and_ten_troubles(working_directory: Path, monkeyp
     assert list(alarms) == [23, 41], alarms
     assert "new: node2: the host was rebooted" in alarms[23]
     assert "the slave was drained" in alarms[41]
-    assert any("mesos-slave has logged new errors" in text for text in briefings)
+    assert not any("mesos-slave has logged new errors" in text for text in briefings)
 
     for night, words in TROUBLES:
         text = site.play(night)

@@ -103,7 +103,7 @@ def test_marathon_has_its_former_methods(monkeypatch: pytest.MonkeyPatch) -> Non
         sent.clear()
         client.kill(["t"], scale=True)
         client.restart("a", force=True)
-        client.cancel("d", force=True)
+        client.cancel("d")
         client.reset_delay("a")
     assert sent == [
         ("POST", "/v2/tasks/delete", {"ids": ["t"]}, {"scale": True}),

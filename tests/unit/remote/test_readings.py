@@ -101,7 +101,7 @@ def test_sections_share_one_execution_for_what_is_expected(begin: Begin, fleet: 
 
 def test_a_script_and_a_probe_always_run(begin: Begin) -> None:
     hosts = begin(kind=Expecting).hosts()
-    assert hosts.run("cat fact")["node1"].stdout == "new"
+    assert hosts.run("cat fact", read_only=True)["node1"].stdout == "new"
     assert [result.status for result in hosts.apply([COMMAND])] == [Status.WOULD_CHANGE]
 
 

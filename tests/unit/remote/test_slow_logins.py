@@ -103,7 +103,7 @@ def test_connect_timeout_replaces_the_limit_of_a_connection(fleet, configured_se
 def test_connect_timeout_does_not_make_status_wait_longer_for_a_dead_host(fleet, monkeypatch):
     limits = []
 
-    def look_at(cluster, *, explain):
+    def look_at(cluster, without, *, explain):
         limits.extend(run_concurrently(lambda configured: time_limits.to_answer(5, configured), [60, 2]))
         return status.ClusterStatus("loopback", ())
 

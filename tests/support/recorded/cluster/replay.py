@@ -32,6 +32,7 @@ from runbook.remote.ssh.session import SshSession
 from runbook.services.common import zookeeper_session
 from runbook.services.mysql.client import MySqlServer, MySqlSession
 from runbook.services.mysql.host_cache import VARIABLES
+from runbook.services.mysql.rules.clients import _TRANSACTIONS
 from runbook.services.overview.rules import clocks
 from runbook.site import Site
 from tests.support.recorded.cluster.recording import ClusterRecording, Port, Znode, request_line
@@ -52,7 +53,7 @@ def replay(recording: ClusterRecording, patch: pytest.MonkeyPatch, directory: Pa
     patch.setattr(HTTPConnection, "is_connected", False)
     patch.setattr(zookeeper_session, "KazooClient", lambda *_, **__: _ReplayedKazoo(recording.znodes))
     patch.setattr(MySqlServer, "session", lambda *_: nullcontext(MySqlSession(None, "mysql")))
-    rows = {VARIABLES: [], **recording.rows}  # older recordings lack that statement
+    rows = {VARIABLES: [], _TRANSACTIONS: [], **recording.rows}  # older recordings lack these statements
     patch.setattr(MySqlSession, "rows", lambda _, statement, *values: _recorded(rows, statement))
     for name, password in PASSWORDS.items():
         patch.setenv(name, password)

@@ -30,6 +30,7 @@ zookeeper: {allow_even: true, client_port: 1}
 mesos: {master: {allow_even: true, port: 2}, slave: {ports: '[3-4]'}}
 open_ports: 1-65535
 marathon: {http_port: 5}
+improvements: {drills: true}
 """
 """A site whose services do not listen."""
 

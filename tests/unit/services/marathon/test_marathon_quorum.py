@@ -60,6 +60,7 @@ def test_the_leader_stays_while_a_successor_has_stalled(
 ) -> None:
     monkeypatch.setattr(checks.stalls, "none_stalled", lambda *_: CheckOutcome(successors_work, "stalled"))
     monkeypatch.setattr(Instances, "ask", lambda _: asked)
+    monkeypatch.setattr(checks, "_can_rejoin", lambda *_: CheckOutcome(True, "open"))
     assert checks.can_spare(Hosts.of(site()), site().host(host)).holds is holds
 
 

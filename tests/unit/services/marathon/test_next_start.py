@@ -24,7 +24,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.registry.client import Registry
 from runbook.services.registry.rules import images
-from runbook.services.registry.rules.server import failure
+from runbook.services.registry.rules.server import is_read_only
 from runbook.site import Site
 from tests.support.doubles.marathon import marathon_site, parameters
 from tests.support.models.cluster import ModelCluster
@@ -116,7 +116,7 @@ def test_an_image_of_another_registry_is_not_judged(cluster, image: str) -> None
 @pytest.mark.parametrize(("tags", "ids"), [({"7"}, []), (set(), ["app.image-gone"])])
 def test_the_daily_check_names_the_image(cluster, tags: set[str], ids: list[str]) -> None:
     cluster.tags = tags
-    answers = {listed_apps: cluster.client.apps_with_tasks(), failure: None}
+    answers = {listed_apps: cluster.client.apps_with_tasks(), is_read_only: False}
     reading = ModelCluster(cluster.site, answers=answers, derived=(images.unserved,))
     assert [finding.id for finding in reading.found(images.images)] == ids
 

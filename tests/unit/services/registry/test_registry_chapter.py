@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from runbook.chapter import Chapter
-from runbook.errors import CheckFailed, EndpointUnreachable, GateRefused, ParameterError
+from runbook.errors import ChapterFailed, CheckFailed, EndpointUnreachable, GateRefused, ParameterError
 from runbook.remote.modes import Status
 from runbook.services.registry import Registry, chapter
 from runbook.services.registry.chapter import RegistryChapter
@@ -84,7 +84,11 @@ def test_an_unreachable_registry_is_not_shown_as_empty(parameters: Path, registr
     for table in (opened.show_repositories(), opened.show_tags(), opened.show_layers()):
         assert table.caption == "unknown: http://198.51.100.11:8600/v2/_catalog: Connection refused"
         assert table.frame.empty
-    assert {row[2] for row in opened.finish().rows()} == {"not evaluated"}
+    if mode == "plan":
+        assert {row[2] for row in opened.finish().rows()} == {"not evaluated"}
+    else:
+        with pytest.raises(ChapterFailed, match="Docker registry: incomplete"):
+            opened.finish()
 
 
 def test_the_tables_show_the_first_repositories(
