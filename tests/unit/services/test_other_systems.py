@@ -117,7 +117,7 @@ def test_a_host_without_rpm_is_read_for_versions_and_backups(site: Site, platfor
     assert ModelCluster(site, {parameters.name: host}).found(packages, parameters.name) == []
     parameters = parameters.model_copy(update={"roles": ("zookeeper", "mesos_master")})
     software = HostSoftware.read(site, parameters, host.facts())
-    assert software.unsavable.keys() == {"package mesos"}
+    assert software.unsavable.keys() == {"Java", "package mesos"}
     assert "ZooKeeper (jars)" in lacking(software, ())
 
 

@@ -13,6 +13,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.containers import running_containers
+from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
 from runbook.facts.files import PathStatus, RealPath
 from runbook.facts.images import InspectedImage
 from runbook.facts.packages import PackageBuild, Providers, installed_version
@@ -104,7 +105,7 @@ class HostSoftware:
     needs: for the package of each role, and for `JAVA`: that package, followed by its dependencies.
     zookeeper: its version; `unknown` without a jar; empty if the host has none.
     lacks: what a new host needs and no backup can have. failure: why the rest is incomplete.
-    has_java: whether a Java is in PATH, from a package or not.
+    has_java: whether a Java runs or is in PATH, from a package or not.
     installed: what has no RPM package. unsavable: by item, why the files of something on the host are not known.
     """
 
@@ -172,19 +173,18 @@ def _read_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -> Ho
     names = packages_of(site, host)
     installed = _find_providers(facts, names)
     roots = {name: [build for build in installed if build.name == name] for name in names}
-    java = ""
-    owners: list[PackageBuild] = []
-    if has_java := _needs_java(host, facts):
-        java, owners = _find_java(facts)
-        roots[JAVA] = [owner for owner in owners if owner not in minimal][:1]
+    javas = {path: _find_java_packages(facts, path) for path in _locate_javas(host, facts)}
+    chosen = (next((owner for owner in owners if owner not in minimal), None) for owners in javas.values())
+    roots[JAVA] = list(dict.fromkeys(filter(None, chosen)))
     needs = {
         key: tuple(map(PackageInUse.of, _add_dependencies(facts, builds, minimal)))
         for key, builds in roots.items()
         if builds
     }
-    software = HostSoftware(needs, has_java=bool(java))
-    if has_java and not owners:
-        software = _add_java(software, java)
+    software = HostSoftware(needs, has_java=any(javas))
+    for path, owners in javas.items():
+        if not owners:
+            software = _add_java(software, path)
     return _add_unpackaged(software, site, facts, [name for name in names if name not in needs])
 
 
@@ -201,15 +201,15 @@ def _read_non_rpm_software(site: Site, host: HostParameters, facts: HostFacts) -
         else:
             others.append(name)
     software = HostSoftware({}, installed=frozenset(installed))
-    if _needs_java(host, facts):
-        software = _add_java(software, _locate_java(facts))
+    for path in _locate_javas(host, facts):
+        software = _add_java(software, path)
     return _add_unpackaged(software, site, facts, others)
 
 
 def _add_java(software: HostSoftware, path: str) -> HostSoftware:
     """Return a copy of `software` with the files of the Java at a real path, or with why it cannot be saved."""
     if not path:
-        return replace(software, lacks=(*software.lacks, "Java, which belongs to no package (it is not in PATH)"))
+        return replace(software, unsavable={**software.unsavable, "Java": "no daemon runs one, and none is in PATH"})
     home = path.removesuffix("/bin/java").removesuffix("/jre")
     if home in ("", "/usr", "/usr/local", path):
         unsavable = {**software.unsavable, "Java": f"{path} has neither an RPM package nor a directory of its own"}
@@ -247,10 +247,9 @@ def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str) -> HostS
     version = _read_zookeeper_version(facts, home)
     if version not in ("", "unknown"):
         return replace(software, zookeeper=version)
-    if not version and package_manager(facts) == "rpm":
-        return replace(
-            software, lacks=(*software.lacks, f"ZooKeeper's zkServer.sh, which is not in its directory {home}")
-        )
+    if not version and package_manager(facts) == "rpm" and not daemon_processes(facts, *DAEMON_PROCESSES["zookeeper"]):
+        reason = f"it does not run, and zookeeper.home ({home}) has no bin/zkServer.sh"
+        return replace(software, unsavable={**software.unsavable, "ZooKeeper": reason})
     return replace(software, zookeeper=version, installed=software.installed | {InstalledFiles.of_zookeeper()})
 
 
@@ -281,17 +280,32 @@ def _add_dependencies(
     return known
 
 
-def _locate_java(host: HostFacts) -> str:
+def _locate_javas(host: HostParameters, facts: HostFacts) -> list[str]:
+    """Return the real path of each Java that ZooKeeper or Marathon runs, or else what `_locate_java_in_path` returns.
+
+    The list is empty if the host needs none. A program that was replaced since its start does not count.
+    """
+    if not _needs_java(host, facts):
+        return []
+    daemons = (
+        process for unit in ("zookeeper", "marathon") for process in daemon_processes(facts, *DAEMON_PROCESSES[unit])
+    )
+    running = {process.program for process in daemons if process.program.endswith("/java")}
+    return sorted(running) or [_locate_java_in_path(facts)]
+
+
+def _locate_java_in_path(host: HostFacts) -> str:
     """Return the real path of the `java` in PATH; empty if there is none."""
     link = host.value(ProgramPath("java"))
     return host.need(RealPath(link)) if link else ""
 
 
-def _find_java(host: HostFacts) -> tuple[str, list[PackageBuild]]:
-    """Return the real path of the `java` in PATH, or nothing; and the packages that may have brought a Java."""
-    path = _locate_java(host)
+def _find_java_packages(host: HostFacts, path: str) -> list[PackageBuild]:
+    """Return the packages that may have brought the Java at a real path, which is empty if none was found."""
     owners = _find_providers(host, [path or "/usr/bin/java"])
-    return path, owners or _find_providers(host, ["java-headless", "jre-headless", "jre"])
+    if owners or path != _locate_java_in_path(host):
+        return owners
+    return _find_providers(host, ["java-headless", "jre-headless", "jre"])
 
 
 def _read_zookeeper_version(host: HostFacts, home: str) -> str:

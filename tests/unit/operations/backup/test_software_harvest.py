@@ -368,11 +368,39 @@ def test_an_original_comes_from_a_file_repository_and_yum_leaves_nothing(
     assert (transaction.name.startswith("yum_save_tx"), transaction.exists()) == (True, False)
 
 
-@pytest.mark.parametrize(("path", "absent"), [("/opt/jdk/bin/java", set()), ("", {"Java"})])
-def test_a_java_without_a_package_is_not_lost(hosts: Hosts, path: str, absent: set[str]) -> None:
-    model = ModelHost(given={ProgramPath: path or None, Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
-    software = HostSoftware.read(hosts.site, with_roles(hosts, "marathon"), model.facts())
-    assert ClusterSoftware({"node1": software}).absent({"Java"}) == absent
+def read_unpackaged(hosts: Hosts, role: str, java: str | None, *daemon: str) -> ClusterSoftware:
+    """Read a host with RPM that has `java` in PATH, and runs the command `daemon`."""
+    model = ModelHost(given={ProgramPath: java, Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
+    if daemon:
+        model.run(7, *daemon)
+    return ClusterSoftware({"node1": HostSoftware.read(hosts.site, with_roles(hosts, role), model.facts())})
+
+
+def test_a_java_without_a_package_is_not_lost(hosts: Hosts) -> None:
+    assert read_unpackaged(hosts, "marathon", "/opt/jdk/bin/java").absent({"Java"}) == set()
+
+
+def test_java_and_zookeeper_that_are_not_found_are_lacking(hosts: Hosts) -> None:
+    assert sorted(read_unpackaged(hosts, "zookeeper", None).unsavable) == ["Java", "ZooKeeper"]
+
+
+@pytest.mark.parametrize("in_path", [None, "/opt/other/bin/java"])
+def test_java_and_zookeeper_are_found_by_their_process(hosts: Hosts, in_path: str | None) -> None:
+    cluster = read_unpackaged(hosts, "zookeeper", in_path, "/opt/jdk/jre/bin/java", "quorum.QuorumPeerMain")
+    assert (set(cluster.installed), cluster.unsavable) == (
+        {InstalledFiles.of_java("/opt/jdk"), InstalledFiles.of_zookeeper()},
+        {},
+    )
+
+
+def test_a_node_of_the_lab_lacks_nothing(hosts: Hosts) -> None:
+    """Its Java is Debian's, for which a package of the minimal system stands. Its ZooKeeper has only zkServer.sh."""
+    java = "/usr/lib/jvm/java-17-openjdk-amd64/bin/java"
+    answer = providers({"node-base": ()}, {"/bin/sh": "node-base", "java-headless": "node-base"})
+    model = ModelHost(given={ProgramPath: java, Providers: answer}).run(7, java, "quorum.QuorumPeerMain")
+    model.write(f"{hosts.site.zookeeper.home}/bin/zkServer.sh", "")
+    software = HostSoftware.read(hosts.site, with_roles(hosts, "zookeeper"), model.facts())
+    assert (software.unsavable, software.lacks, software.installed) == ({}, (), {InstalledFiles.of_zookeeper()})
 
 
 def test_the_installed_files_of_a_debian_package_and_of_java_are_saved(fleet: Fleet, tmp_path: Path) -> None:
