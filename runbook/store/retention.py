@@ -17,8 +17,8 @@ from runbook.store.ledger import LossLedger, read_ledgers
 from runbook.store.manifest import BackupManifest
 from runbook.store.proofs import ProofResult, proofs_of, refuted
 from runbook.store.ranges import RECENT
-from runbook.store.rotation import LaterItems
-from runbook.store.sizes import ItemSizes, find_shrunk, read_sizes
+from runbook.store.rotation import LaterItems, name_place
+from runbook.store.sizes import ItemSizes, find_lost_unit, find_shrunk, read_sizes
 
 
 @dataclass(frozen=True)
@@ -135,6 +135,7 @@ class _SiteHistory:
                 if not self._ledger.is_dispensable(backup.manifest, part, item)
                 if not (change and backup.manifest.is_routine and self._ledger.is_volatile(item))
                 if not (newest and is_old and self._is_ordinary_deletion(item, later, newest, part))
+                if not (newest and is_old and part == "data" and _is_outdated_data(item, backup.manifest, newest))
             ]
             if items:
                 yield backup.id, items
@@ -202,6 +203,30 @@ class _SiteHistory:
                 if not any(parts <= others for others in later):
                     later.append(parts)
                     yield manifest.id
+
+
+def _is_outdated_data(item: str, earlier: BackupManifest, newest: BackupManifest) -> bool:
+    """Return whether a data directory that `newest` neither holds nor lacks was empty, is retired, or has a successor.
+
+    A successor belongs to the same app, on another host or for another task, and is not much smaller.
+    """
+    health = newest.health("data")
+    if item in health.holds or item in health.lacks:
+        return False
+    if item in earlier.health("data").empty or item in newest.parts["data"].get("retired", ()):
+        return True
+    apps, size = _map_apps(earlier).get(item, set()), read_sizes(earlier, "data").get(item, {})
+    sizes = read_sizes(newest, "data")
+    successors = (
+        other for other, own in _map_apps(newest).items() if apps & own and name_place(other) == name_place(item)
+    )
+    return any(other in health.filled and not find_lost_unit(size, sizes[other]) for other in successors)
+
+
+def _map_apps(manifest: BackupManifest) -> dict[str, set[str]]:
+    """Return the apps of each data directory in a backup, by its item."""
+    entries = (entry.facts for name, entry in manifest.entries.items() if name.startswith("data/"))
+    return {f"data {facts.get('host')}:{facts.get('path')}": set(facts.get("apps", ())) for facts in entries}
 
 
 class _HeldItems:

@@ -8,6 +8,14 @@ from collections.abc import Iterable
 _NUMBER = re.compile(r"\d+")
 _DATED = re.compile(r"(?<!\d)(20\d\d[_-]?((0[1-9]|1[0-2])([_-]?\d\d){0,4}|[wW]\d\d|[qQ][1-4])|1[4-9]\d{8})(?!\d)")
 """A year with its month, week or quarter, or a Unix time. Any other number may be that of a shard or a customer."""
+_PLACE = re.compile(r"data [^:]+:(.*?)(\++|#[0-9a-f-]{36})?")
+"""A data directory. Its end tells the anonymous volumes of one host apart, or the persistent volumes of one name."""
+
+
+def name_place(item: str) -> str:
+    """Return what a data directory has in common with its successor, which another host or task has."""
+    match = _PLACE.fullmatch(item)
+    return match[1] if match else item
 
 
 def name_series(item: str) -> str | None:

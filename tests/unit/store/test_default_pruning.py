@@ -9,6 +9,7 @@ import shutil
 from datetime import date, timedelta
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import pytest
 from click.testing import CliRunner, Result
@@ -17,7 +18,7 @@ from runbook.cli import main
 from runbook.errors import BackupError
 from runbook.operations.cluster_check.store_space import report_space
 from runbook.records import files
-from runbook.store import Backup, Store
+from runbook.store import Backup, Recipients, Store
 from runbook.store.attempts import RestoreAttempt
 from runbook.store.ledger import LossLedger
 from runbook.store.readers import reading
@@ -117,6 +118,32 @@ def test_what_a_deployment_replaces_expires(store: Store, part: str, item: str, 
     made(store, 1, **{part: {"holds": others}})
     assert command("prune", store, "--keep-last", 1, "--yes").exit_code == 0
     assert len(store.ids()) == left
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "files", "expires"),
+    [
+        ("node1:/@wiki/db+", "node2:/@wiki/db", 20, True),
+        ("node1:/srv/wiki", "node2:/srv/wiki", 20, True),
+        (f"node1:/roles/web/wiki#db#{UUID(int=1)}", f"node1:/roles/web/wiki#db#{UUID(int=2)}", 20, True),
+        ("node1:/srv/wiki", "node2:/srv/wiki", 1, False),
+        ("node1:/srv/wiki", "node2:/srv/shop", 20, False),
+        ("node1:/srv/data", "shop1:/srv/data", 20, False),
+    ],
+)
+def test_data_expires_if_its_successor_has_the_size(
+    store: Store, earlier: str, later: str, files: int, expires: bool
+) -> None:
+    for days, name, count in ((40, earlier, 20), (1, later, files)):
+        host, path = name.split(":")
+        app = "/shop" if host == "shop1" else "/wiki"
+        with store.writer("test", Recipients()) as writer:
+            writer.started -= timedelta(days=days)
+            writer.add(f"data/{host}{path}.tar", [b"files"], host=host, path=path, apps=[app])
+            writer.parts["data"] = {"holds": [f"data {name}"], "sizes": {f"data {name}": {"files": count}}}
+            writer.finish()
+    assert command("prune", store, "--keep-last", 1, "--yes").exit_code == 0
+    assert len(store.ids()) == (1 if expires else 2)
 
 
 @pytest.fixture

@@ -88,17 +88,23 @@ class DataSaver:
             "unfinished": bool(survey.marked),
             "warnings": warnings,
             "excluded": sorted(survey.excluded),
+            "retired": sorted(
+                origin.name.item for origin, apps in self._list_earlier() if survey.is_retired(origin, apps)
+            ),
         }
         return summary | {key: value for key, value in optional.items() if value}
+
+    def _list_earlier(self) -> list[tuple[DataOrigin, list[str]]]:
+        """Return each place that an earlier backup has, with its apps."""
+        return [(from_builtins(entry.facts, DataOrigin), entry.facts["apps"]) for entry in self._earlier.values()]
 
     def _list_vanished(self, writer: BackupWriter) -> list[str]:
         """Return the items that had files last time and are gone. Listed as empty, they count as a loss."""
         previous = writer.previous("data") or PartHealth()
         expected = previous.filled.union(previous.lacks)
-        origins = ((from_builtins(entry.facts, DataOrigin), entry.facts["apps"]) for entry in self._earlier.values())
         return [
             origin.name.item
-            for origin, apps in origins
+            for origin, apps in self._list_earlier()
             if origin.name.item in expected and self._survey.has_vanished(origin, apps)
         ]
 

@@ -17,6 +17,7 @@ from runbook.operations.backup.data.volumes import (
     VOLUME_NAME,
     DataOrigin,
     find_persistent_volumes,
+    is_persistent_volume,
     locate_volume,
     name_anonymous,
 )
@@ -56,8 +57,10 @@ class DataSurvey:
         self.lacks: dict[str, str] = {}
         self.incomplete: set[str] = set()
         self.excluded: set[str] = set()
+        self._excluded_places: dict[str, set[str]] = defaultdict(set)  # by app, all names of its excluded mounts
         with Marathon.of(self._site) as marathon:
             apps = {app["id"]: app for app in (*marathon.apps_with_tasks(), *marathon.pods())}
+        self._apps = set(apps)
         self.running = {name for name, app in apps.items() if "containers" in app or MarathonApp.of(app).may_run}
         for name, app in sorted(apps.items()):
             if name in named or not (only_named or self._excludes(name)):
@@ -77,11 +80,22 @@ class DataSurvey:
             return False
         return origin.inside not in self._mounted[app] and not self._excludes(app, origin.inside)
 
+    def is_retired(self, origin: DataOrigin, apps: Sequence[str]) -> bool:
+        """Return whether each app of a place of an earlier backup is deleted, or excluded as a whole or with it."""
+        names = {origin.path, origin.volume, origin.inside}
+        if is_persistent_volume(origin.path):
+            names.add(origin.path.split("#")[-2])
+        remaining = (app for app in apps if app in self._apps and not is_excluded(self._site, app))
+        return origin.name not in self.origins and all(names & self._excluded_places[app] for app in remaining)
+
     def _excludes(self, app: str, *places: str) -> bool:
         """Return whether an app, or the mount with these names, is excluded. If so, add it to `excluded`."""
         names = [f"{app}:{place}" for place in places if place] or [app]
         self.excluded.update(name for name in names if is_excluded(self._site, name))
-        return not self.excluded.isdisjoint(names)
+        if self.excluded.isdisjoint(names):
+            return False
+        self._excluded_places[app].update(filter(None, places))
+        return True
 
     def _lack(self, app: str, item: str, reason: str) -> None:
         self.lacks[item] = reason

@@ -14,6 +14,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from pathlib import Path
 from shlex import quote
 from types import SimpleNamespace
@@ -1114,3 +1115,33 @@ def test_into_unpacks_an_anonymous_volume_that_is_mounted_in_another(
     restored(beside(part, tree / "copy"), saved(part, tmp_path / "store"))
     assert (tree / "copy/@wiki/db/0").exists()
     assert Path(f"{tree}/copy{tmp_path}/inner/1").exists()
+
+
+@pytest.mark.parametrize(
+    ("change", "expires"),
+    [("deleted", True), ("/wiki", True), ("/wiki:/data", True), ("unmounted", False), ("not selected", False)],
+)
+def test_the_data_of_a_retired_app_expires(
+    part: DataPart, app: dict[str, Any], apps: dict[str, Any], second: Path, tmp_path: Path, change: str, expires: bool
+) -> None:
+    store = Store.create(tmp_path / "store")
+
+    def back_up(days: int) -> bool:
+        """Return whether the first backup has a last copy afterwards."""
+        with store.writer(part.site.name, Recipients()) as writer:
+            writer.started -= timedelta(days=days)
+            writer.parts["data"] = part.save(writer)
+            writer.finish()
+        return store.ids()[0] in store.retention(store.backups()[0]).last_copies
+
+    back_up(40)
+    if change == "deleted":
+        del apps["/wiki"]
+    elif change == "unmounted":
+        app["container"] = {}
+    elif change == "not selected":
+        part.selection = BackupSelection(("data",), data=("/shop",))
+    else:
+        part = with_parameters(part, backups=part.site.backups.model_copy(update={"exclude": (change,)}))
+    assert back_up(10)
+    assert back_up(0) != expires
