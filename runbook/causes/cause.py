@@ -51,6 +51,7 @@ class KnownCause:
         `ApplyCommand`.
     source: where the trouble is documented, or with which program it was provoked.
     pattern: matches the log lines that reveal it, of which `at_least` must occur.
+    ended_by: matches a log line after which the earlier ones no longer count.
     is_planned: an outage that is only a warning because it is intended. It explains what a problem would.
     follows: a lower area whose trouble explains it from any host, as the registry's explains a failed pull.
 
@@ -68,6 +69,7 @@ class KnownCause:
     severity: Severity = Severity.PROBLEM
     pattern: re.Pattern[str] | None = None
     at_least: int = 1
+    ended_by: re.Pattern[str] | None = None
     is_planned: bool = False
     basis: Basis = Basis.READING
     follows: Area | None = None
@@ -123,6 +125,8 @@ def logged(lines: Iterable[str], causes: Iterable[KnownCause]) -> Iterator[tuple
         for cause, pattern in patterns:
             if pattern.search(line):
                 matches.setdefault(cause, []).append(line)
+            elif cause in matches and cause.ended_by and cause.ended_by.search(line):
+                del matches[cause]
     for cause, matching in matches.items():
         if len(matching) >= cause.at_least:
             yield cause, mask(matching[-1].strip())[:EVIDENCE]

@@ -82,6 +82,7 @@ OF_BOTH = (
         command=STATUS,
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
         pattern=re.compile(r"Timed out waiting to connect to ZooKeeper"),
+        ended_by=re.compile(r"Group process .*connected to ZooKeeper"),
         kind=Kind.EFFECT,
     ),
     KnownCause(

@@ -81,6 +81,7 @@ OF_MARATHON = (
             r"[Uu]nable to connect to Zoo[Kk]eeper|KeeperErrorCode = ConnectionLoss(?!.*group:root)"
             r"|Session 0x0 for server null, unexpected error"
         ),
+        ended_by=re.compile(r"Session establishment complete on server"),
         kind=Kind.EFFECT,
     ),
     KnownCause(

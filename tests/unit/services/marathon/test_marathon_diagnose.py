@@ -53,6 +53,13 @@ def test_a_log_line_reveals_its_failure(line: str, name: str) -> None:
     assert logged_ids([f"marathon[123]: {line}"], Area.MARATHON) == [name]
 
 
+def test_a_lost_zookeeper_is_no_cause_once_marathon_has_a_session_again() -> None:
+    lost = "WARN Session 0x0 for server null, unexpected error, closing socket connection and attempting reconnect"
+    connected = "INFO Session establishment complete on server 127.0.0.11/127.0.0.11:2181"
+    assert logged_ids([lost, connected], Area.MARATHON) == []
+    assert logged_ids([connected, lost], Area.MARATHON) == ["marathon.zookeeper-unreachable"]
+
+
 def test_a_healthy_start_reveals_no_failure() -> None:
     lines = ["[2016-05-31] INFO Elected: 198.51.100.11:8080", "INFO Registered as F to master 'M'"]
     assert logged_ids(lines, Area.MARATHON) == []

@@ -207,3 +207,10 @@ def test_durations(value: str, seconds: float) -> None:
 def test_invalid_durations(value: str) -> None:
     with pytest.raises(ValueError, match="duration"):
         duration(value)
+
+
+def test_a_lost_zookeeper_is_no_cause_once_the_daemon_has_connected_again() -> None:
+    lost = section("ZooKeeper lost: leader")
+    connected = "group.cpp:349] Group process (group(1)@127.0.0.1:15061) connected to ZooKeeper"
+    assert "mesos.zookeeper-unreachable" not in logged_ids([*lost, connected])
+    assert "mesos.zookeeper-unreachable" in logged_ids([*lost, connected, *lost])
