@@ -58,6 +58,7 @@ from runbook.cli.running import record_options
 def restore(ctx: click.Context, /, site: Path, **options: Any) -> None:
     """Restore SITE from a backup, and write a record.
 
-    Without a selection, all parts but the znodes are restored. The cluster must be rolled out.
+    Without a selection, all parts are restored, but of the znodes only other programs' missing trees. The cluster
+    must be rolled out.
     """
     run_operation(ctx, "restore", site, options["mode"], options)

@@ -30,6 +30,7 @@ from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.saving import applicable
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo import UNTOUCHED, NothingToUndo, Undo, interrupted
+from runbook.operations.backup.znodes.others import OtherTrees, list_saved
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.changing import record_standing
@@ -58,7 +59,7 @@ class Restore(Operation):
 
     class Arguments(BackupSource):
         only: PartNames = ()
-        """Whole parts to restore. If nothing is named here or below: all parts but the znodes."""
+        """Whole parts to restore. Without any selection: all, but of the znodes only missing trees."""
         without: PartNames = ()
         """The parts to leave out."""
         apps: AppIds = ()
@@ -141,6 +142,10 @@ class Restore(Operation):
         self._absent = sorted(expected - backup.manifest.parts.keys())
         self._refuse_absent_parts()
         self._refuse_parts_without_service(of_site)
+        # An undo backup has only trees that were replaced by name.
+        self._creates_trees = not (named or backup.manifest.before_restore) and "znodes" in of_site - set(
+            arguments.without
+        )
 
         self._checked: list[RestorablePart] | BackupError | None = None
         self._ages = ages(datetime.now(UTC) - backup.manifest.started)
@@ -176,7 +181,7 @@ class Restore(Operation):
             refuse("only", f"a restore does not write {', '.join(never)}", hint)
         if both := sorted(named.intersection(self.arguments.without)):
             refuse("without", f"{', '.join(both)} is both named and left out", "remove one of the two")
-        if {"znodes", "apps"} <= named:
+        if "znodes" in self._selection.parts and "apps" in named:
             refuse(
                 "only", "Marathon must be stopped to restore znodes, but running to restore apps", "restore one of them"
             )
@@ -315,7 +320,8 @@ class Restore(Operation):
             emit_note(self._narrowing)
         emit_note(Note.detail(f"backup {manifest.id}, {span(self._backup)}: the needed files are intact"))
         emit_note(Note.detail(f"it is {self._ages[-1]}"))
-        for name in sorted(chosen & manifest.shortcomings.keys()):
+        concerned = chosen | {"znodes"} if self._creates_trees else chosen
+        for name in sorted(concerned & manifest.shortcomings.keys()):
             emit_note(Note.warning(f"{name} is not whole in this backup: {manifest.shortcomings[name]}"))
         level = NoteLevel.DETAIL if manifest.before_restore else NoteLevel.WARNING  # it has only what was overwritten
         for name in self._absent:
@@ -347,6 +353,8 @@ class Restore(Operation):
     def _load_checked_parts(self) -> list[RestorablePart]:
         """Return the parts to restore. Their entries are verified once; raises BackupError if one is damaged."""
         if self._checked is None:
+            if self._creates_trees and list_saved(self._backup):
+                self._select_missing_trees()
             parts = [self._build_part(kind) for kind in self._kinds]
             try:
                 self._backup.require([ADDRESSES, *(name for part in parts for name in part.needs(self._backup))])
@@ -356,6 +364,17 @@ class Restore(Operation):
         if isinstance(self._checked, BackupError):
             raise self._checked
         return self._checked
+
+    def _select_missing_trees(self) -> None:
+        """Add the trees of other programs that ZooKeeper lacks to the selection, as if `znodes` had named them."""
+        try:
+            missing = OtherTrees(self.site).find_missing(self._backup)
+        except RunbookError as error:
+            error.hint = f"{error.hint or 'fix the cause'}; or restore the rest: --without znodes"
+            raise
+        if missing:
+            self._selection = replace(self._selection, znodes=missing)
+            self._kinds = [kind for name, kind in RESTORABLE.items() if kind in self._kinds or name == "znodes"]
 
     def _build_part(self, kind: type[RestorablePart]) -> RestorablePart:
         """Return the object that restores a part: in place, or with `into` beside the live data or database."""

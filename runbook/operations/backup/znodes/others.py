@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -16,6 +17,7 @@ from kazoo.exceptions import NoAuthError
 from kazoo.protocol.serialization import GetACL, GetChildren, GetData, Sync
 
 from runbook._util.wording import first, plural
+from runbook.errors import BackupError
 from runbook.events import emit_progress
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded, is_excluded
 from runbook.operations.backup.part import Difference
@@ -126,6 +128,17 @@ class OtherTrees:
                     del writer.entries[name_entry(root)]
         return {"text": _describe_trees(saved, excluded), "holds": [KIND + root for root in saved], "lacks": lacks}
 
+    def find_missing(self, backup: Backup) -> tuple[str, ...]:
+        """Return the paths of the saved trees that ZooKeeper lacks, or whose restore has not finished."""
+        missing = []
+        with session_of(self.site) as zookeeper, ZnodePipeline.beside(zookeeper) as pipeline:
+            for root in list_saved(backup):
+                with suppress(NoAuthError):  # then it exists
+                    pipeline.ask_all(Sync(root))
+                    if not pipeline.exists(root) or pipeline.exists(f"{root}/{UNFINISHED}"):
+                        missing.append(root)
+        return tuple(missing)
+
     def compare(self, backup: Backup, roots: Sequence[str]) -> dict[str, Difference]:
         """Return a row for each of these trees that differs from the backup, by its path."""
         rows = {}
@@ -138,11 +151,19 @@ class OtherTrees:
                     rows[root] = row("replace", obstacle="its ACLs keep this machine from reading it")
                     continue
                 if not current.count or current.is_unfinished:
-                    rows[root] = row("create", overwrites=False)
+                    rows[root] = row("create", overwrites=False, obstacle=self._find_obstacle(backup, root))
                 elif current.sha256 != saved:
                     diff = before_after({"SHA-256": (current.sha256, saved)})
                     rows[root] = row(f"replace {plural(current.count, 'znode')}", diff)
         return rows
+
+    def _find_obstacle(self, backup: Backup, root: str) -> str:
+        """Return why the saved ACLs of a tree prevent its creation, if so. It must not keep the apps from returning."""
+        try:
+            require_writable(parsed(backup.chunks(name_entry(root))), digests_of(self.site))
+        except BackupError as error:
+            return f"{error.message}; {error.hint}"
+        return ""
 
     def build_precondition(self, backup: Backup, root: str) -> Precondition:
         """Return the claim that no client has a znode in a tree, and that ZooKeeper accepts the saved ones."""

@@ -1,4 +1,4 @@
-"""Marathon's state in ZooKeeper, and that of `others`. It is restored only on request, as after a loss.
+"""Marathon's state in ZooKeeper, and that of `others`. The former is restored only on request, as after a loss.
 
 - A leader caches the state, so all instances must be stopped while it is written (`EntityStoreCache.scala`).
 - Marathon kills each task of its framework that the state does not list (`TaskStatusUpdateProcessorImpl.scala`).

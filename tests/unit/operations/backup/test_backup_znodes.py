@@ -20,8 +20,11 @@ from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 
-from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
+from runbook.errors import BackupError, CheckFailed, DriftFound, ServiceError, StepFailed
+from runbook.operations.backup import restoring
+from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.part import Difference, RestorePlan
+from runbook.operations.backup.restoring import Restore
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.znodes import part as znodes
 from runbook.operations.backup.znodes import pipeline as znode_pipeline
@@ -48,7 +51,7 @@ from tests.support.models.host import ModelHost, on_models
 from tests.support.needs import Need, needs_program
 from tests.support.programs import zookeeper as zookeeper_daemon
 from tests.support.running.backup_parts import restored
-from tests.unit.operations.backup.test_backup import FORMAT_1
+from tests.unit.operations.backup.test_backup import FORMAT_1, Apps
 from tests.unit.operations.backup.test_backup_apps import saved
 
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
@@ -148,6 +151,51 @@ def test_the_tree_of_another_framework_is_replaced_only_by_name(
     chronos.delete("/chronos", recursive=True)
     assert not restored(part, backup).requests
     assert chronos.exists("/chronos/offsets/1")
+
+
+def test_a_restore_without_a_selection_creates_only_the_missing_trees(
+    chronos: KazooClient, part: MarathonZnodes, port: int, working_directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def restore(mode: str, **given: Any) -> None:
+        chapter = Restore.open("site.yml", mode, directory="backups", **given)
+        chapter.contents()
+        chapter.restore()
+        chapter.finish()
+
+    monkeypatch.setattr(restoring, "RESTORABLE", {"znodes": MarathonZnodes, "apps": Apps})
+    monkeypatch.setattr(restoring, "applicable", lambda site, selection: [MarathonZnodes, Apps])
+    monkeypatch.setattr(Apps, "cluster", {"apps": "saved"})
+    Path("site.yml").write_text(parameters(5).replace("client_port: 1", f"client_port: {port}, lock_path: null"))
+    chronos.create("/kafka", b"saved")
+    try:
+        with Store.create(Path("backups")).writer(part.site.name, Recipients()) as writer:
+            save_addresses(writer, part.site)
+            writer.parts |= {item.name: item.save(writer) for item in (part, Apps(part.hosts, part.selection))}
+            writer.finish()
+        chronos.delete("/chronos", recursive=True)
+        for path in ("/kafka", f"/marathon/state/task:{LISTED}"):
+            chronos.set(path, b"later")
+        restore("apply", without="znodes")
+        with pytest.raises(DriftFound):
+            restore("verify")
+        restore("plan", only="apps", znodes="/chronos")  # as an interrupted restore suggests for the rest
+        restore("apply")
+        restore("verify")
+        paths = ("/chronos/state/jobs/billing", "/kafka", f"/marathon/state/task:{LISTED}")
+        assert [chronos.get(path)[0] for path in paths] == [b"nightly", b"later", b"later"]
+    finally:
+        chronos.delete("/kafka")
+
+
+def test_a_missing_tree_whose_acl_shuts_this_machine_out_fails_alone(
+    chronos: KazooClient, part: MarathonZnodes, tmp_path: Path
+) -> None:
+    chronos.set_acls("/chronos/offsets", [make_acl("world", "anyone", read=True, admin=True)])
+    backup = saved(part, tmp_path)
+    chronos.set_acls("/chronos/offsets", OPEN_ACL_UNSAFE)
+    chronos.delete("/chronos", recursive=True)
+    (difference,) = part.plan(backup).differences
+    assert "would deny this machine access" in difference.obstacle
 
 
 def test_a_znode_of_another_framework_may_vanish_while_it_is_read(chronos: KazooClient) -> None:
