@@ -436,6 +436,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "remote.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
+        "chapter.Chapter.run_command": lambda: ":",
+        "remote.hosts.Hosts.run": lambda: ":",
         "remote.hosts.Hosts.run_own": lambda: ":",
         "remote.hosts.Hosts.run_recorded": lambda: ":",
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
@@ -443,12 +445,12 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.common.drills.RememberedDrill._run_on_managed_hosts": ask(
             lambda hosts: RememberedDrill(hosts, "x", 0)._save_result(note)
         ),
-        "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
+        "services.docker.checks.DockerSnapshot._check_recovery": lambda: docker_workload.FORGET,
         "services.marathon.chapter.MarathonChapter.check_lost_hosts": ask_in(MarathonChapter, "check_lost_hosts"),
         "services.marathon.apps.recovery.CrashDrill.kill": ask(drill.kill),
         "services.marathon.apps.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
         "services.mysql.chapter.MySql._query_in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
-        "services.mysql.durability.DurabilityTest.perform": lambda: f"{note_kill(ID)}docker kill {ID}",
+        "services.mysql.durability.DurabilityTest._kill_and_check": lambda: f"{note_kill(ID)}docker kill {ID}",
         "services.registry.chapter.RegistryChapter._probe_container": lambda: (
             registry_chapter.RegistryChapter(site)._version_probe
         ),
