@@ -236,6 +236,14 @@ def test_scenario_that_revealed_a_defect_passes(name: str) -> None:
         replay(*FOUND[name])
 
 
+def test_slaves_restart_right_after_the_masters_without_an_unplanned_gate() -> None:
+    with _failing():
+        simulation = Simulation(Setup("23", Parameters(marathons="1"), web=3), Counter())
+        for move in (Edit("cluster", "b"), Edit("timeout", "6mins"), Command(mode="plan", approval="")):
+            simulation.play(move)
+        assert simulation.run(Command(approval="--plan")), simulation.runs[-1].error
+
+
 def test_mesos_moves_to_another_znode_once_all_its_daemons_are_stopped() -> None:
     with _failing():
         simulation = Simulation(Setup("123", Parameters()), Counter())

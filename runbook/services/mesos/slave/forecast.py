@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from runbook._util.concurrency import run_concurrently
+from runbook._util.concurrency import poll, run_concurrently
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import PathStatus
@@ -25,6 +25,7 @@ from runbook.facts.units import NO_UNIT, Unit, UnitState
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import plan_alone
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit
@@ -55,6 +56,9 @@ _READS_CGROUP_V2: dict[tuple[int, ...], tuple[int, ...]] = {(1, 2): (1, 2, 3), (
 ENDED_TASKS = state_path("slave-restart")
 """The file on a host that lists the tasks which a restart of its slave ended, until a restart keeps all its tasks."""
 
+RETURN_TIMEOUT = 15.0
+"""Seconds for which an apply waits until a running slave has registered with a new leader."""
+
 _DOCKER = ProgramPath("docker")
 _HOST_FACTS = (_DOCKER, BOOT_ID, OWN_CGROUPS, PathStatus(ENDED_TASKS))
 
@@ -65,7 +69,7 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     A plan also foresees the restart for a package that is still to be replaced.
     Queries the hosts, their slaves and the leader. Raises no error if one of them does not answer.
     """
-    leader = Registrations.ask(site).cluster
+    leader = _await_returning_slaves(site, hosts).cluster
     live = {} if leader is None else live_tasks(leader)
     tasks = {slave_id: tuple(map(str, on_slave)) for slave_id, on_slave in live.items()}
     members = {host.name: host for host in hosts}
@@ -89,6 +93,24 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
         forecast.host: replace(forecast, live=live.get(forecast.slave_id, ()), destructive=destructive)
         for forecast in results
     }
+
+
+def _await_returning_slaves(site: Site, hosts: Hosts) -> Registrations:
+    """Return the leader's list of slaves. An apply first waits for those that run with an id, but are not listed.
+
+    A new leader lists no slave at first. Right after a restart of the masters, each restart of a slave would otherwise
+    need a gate that its plan could not show.
+    """
+    registrations = Registrations.ask(site)
+    if hosts.mode is not Mode.APPLY or registrations.cluster is None:
+        return registrations
+    unlisted = [host for host in hosts.having("mesos_slave") if host.name not in registrations.slaves]
+    returning = {name for name, state in slave_states(site, unlisted).items() if state.get("id")}
+    if not returning:
+        return registrations
+    return poll(
+        partial(Registrations.ask, site), until=lambda now: returning <= now.slaves.keys(), seconds=RETURN_TIMEOUT
+    )
 
 
 def _read_unit(facts: HostFacts) -> UnitState:
