@@ -198,14 +198,23 @@ class ChapterRecord:
         self._unsubscribe()
         self._channel.close()
         if not self._writer.catch_up(self._recording.journal):
-            steps = [event for event in self._writer.waiting if event["event"] == "step"]
-            lines = [f"  {step['status']}: {outcomes.describe(step)}" for step in steps if step["status"] != "ok"]
-            write_to_terminal("".join(f"{line}\n" for line in ["the record had no room for these results:", *lines]))
+            self._show_unrecorded()
         self._recording.close()
         if stopping.is_orphaned():
             closing.close_as_last_process(self.directory, self._chapter.site.notify)
         if self._was_interrupted and record.is_closed(self.directory):  # no launcher prints the summary
             self._show_summary()
+
+    def _show_unrecorded(self) -> None:
+        """Print the results that the journal lacks. Of the steps that a host skipped for one cause, print the first."""
+        lines, causes = ["the record had no room for these results:"], set()
+        for step in (event for event in self._writer.waiting if event["event"] == "step" and event["status"] != "ok"):
+            if step["status"] == "skipped":
+                if (cause := (step["host"], step["summary"])) in causes:
+                    continue
+                causes.add(cause)
+            lines.append(f"  {step['status']}: {outcomes.describe(step)}")
+        write_to_terminal("".join(f"{line}\n" for line in lines))
 
     def _show_summary(self) -> None:
         from runbook.rollout.finished import Finished  # imports rich and pandas

@@ -156,8 +156,9 @@ def test_a_full_disk_ends_no_change_midway_and_lets_none_begin(opened, fleet, mo
     ]
 
 
-def test_a_change_during_which_the_disk_fills_is_completed_and_recorded_later(opened, fleet, monkeypatch) -> None:
-    chapter, append, is_full = opened(), journal.Journal.append, []
+def filling_up() -> Callable[..., journal.Entry]:
+    """Return a `Journal.append` that has no room after the announcement of a change."""
+    append, is_full = journal.Journal.append, []
 
     def fill_up(self, event, *more):
         if is_full:
@@ -165,6 +166,11 @@ def test_a_change_during_which_the_disk_fills_is_completed_and_recorded_later(op
         is_full.extend([True] * (event["event"] == "change_started"))
         return append(self, event, *more)
 
+    return fill_up
+
+
+def test_a_change_during_which_the_disk_fills_is_completed_and_recorded_later(opened, fleet, monkeypatch) -> None:
+    chapter, fill_up = opened(), filling_up()
     with monkeypatch.context() as patch:
         patch.setattr(journal.Journal, "append", fill_up)
         assert chapter.hosts().only("node1").apply([touch("first")]).results[0].status == "changed"
@@ -173,6 +179,17 @@ def test_a_change_during_which_the_disk_fills_is_completed_and_recorded_later(op
     chapter.finish()
     assert not (fleet["node1"].home / "second").exists()
     assert history_of(chapter.directory).counts["changed"] == 1
+
+
+def test_results_without_room_are_printed_with_each_cause_of_skipping_once(opened, monkeypatch, capfd) -> None:
+    chapter, fill_up = opened(), filling_up()
+    monkeypatch.setattr(journal.Journal, "append", fill_up)
+    with pytest.raises(ApplyFailed):
+        chapter.hosts().only("node1").apply([touch("first", "exit 1"), touch("second"), touch("third")])
+    with pytest.raises(RecordError):
+        chapter.close()
+    lines = capfd.readouterr().err.partition("the record had no room for these results:\n")[2].splitlines()
+    assert [line.split()[0] for line in lines] == ["failed:", "skipped:"]
 
 
 def test_a_script_for_a_host_that_does_not_answer_is_not_said_to_be_sent(opened, fleet) -> None:
