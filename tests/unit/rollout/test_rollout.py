@@ -350,6 +350,16 @@ def test_notebook_that_cannot_be_written_is_the_reason(tmp_path: Path, monkeypat
 
 
 @pytest.mark.usefixtures("no_kernels")
+def test_record_that_cannot_be_closed_is_notified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(files, "staged", Mock(side_effect=RecordError("No space left on device")))
+    notify = f"sh -c 'echo $1 >>{tmp_path}/sent; cp $0/record.json {tmp_path}/summary'"
+    done = invoke(chapters(tmp_path / "notebooks", "nothing_to_do"), "--notify", notify)
+    assert done.result.exit_code == 1
+    assert (tmp_path / "sent").read_text() == "failed\n"
+    assert '"stopped": "No space left on device"' in (tmp_path / "summary").read_text()
+
+
+@pytest.mark.usefixtures("no_kernels")
 def test_unexpected_error_is_recorded_and_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object) -> None:
         raise ZeroDivisionError("a mistake in the rollout")
