@@ -18,6 +18,7 @@ from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.drift import ForeignFlags, OwnUnit, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
+from runbook.services.guarding.step import JudgedStep
 from runbook.services.marathon.daemon.restore_guard import BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
 from runbook.services.mesos.slave.packaging import SlavePackaging
@@ -74,6 +75,8 @@ def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
             cluster.remove(host, kept.path)
         case FormerDaemon():
             perform(cluster, host, step.daemon, change)
+        case JudgedStep():
+            perform(cluster, host, step.step, change)
         case Package():
             cluster.write(host, PACKAGE, step.version)
         case Directory():
