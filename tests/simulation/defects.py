@@ -27,7 +27,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import approvers, bad_values, bastion, outages, own_apps, search, traps
+from . import approvers, bad_values, bastion, failing_apps, full_disk, outages, own_apps, search, traps
 from .simulation import Patching, simulated
 
 
@@ -157,14 +157,19 @@ DEFECTS = {
     "--ip is written beside --ip_discovery_command": Defect(_no_exclusion, "2", "settings", 1),
     "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling", 135),
     "a slave is upgraded before the masters": Defect(_no_order, "23", "order", 1),
-    "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route", 3),
-    "only the first host is locked": Defect(bastion.locks_one_host, "routes", "lock", 2),
+    "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route", 21),
+    "only the first host is locked": Defect(bastion.locks_one_host, "routes", "lock", 1),
     "a value that stops a daemon stays": Defect(bad_values.nothing_is_taken_back, "bad", "rollback", 1),
     "other hosts keep that value": Defect(bad_values.other_hosts_keep_the_value, "bad", "rollback", 2),
     "a kill loses the way back": Defect(bad_values.a_kill_loses_the_way_back, "bad", "rollback", 2),
     "an outage cancels the rollback": Defect(outages.nobody_is_awaited, "outage", "outage", 1),
     "a member is restarted behind closed peer ports": Defect(traps.no_port_is_tried, "ports", "next start", 1),
     "a task is ended although its image is gone": Defect(traps.no_image_is_sought, "image", "next start", 1),
+    "a full disk cancels the rollback": Defect(full_disk.no_event_waits, "full", "rollback", 1),
+    "changes begin although the disk is full": Defect(full_disk.every_event_waits, "full", "record", 2),
+    "a record that cannot be closed is not notified": Defect(full_disk.no_failure_is_sent, "full", "notified", 1),
+    "a slave's restart is blamed for every failed task": Defect(failing_apps.blame_every_end, "failing", "blame", 3),
+    "Docker is blamed for the tasks of other hosts": Defect(failing_apps.blame_any_host, "failing", "blame", 1),
     "a plan hides the rollback of an earlier run": Defect(_no_planned_rollback, search.HISTORY, "planned", 1),
     "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore", 1),
     "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup", 1),

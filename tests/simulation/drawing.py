@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from . import bad_values, outages, own_apps, traps
+from . import bad_values, failing_apps, full_disk, outages, own_apps, traps
 from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters, nodes
@@ -15,7 +15,7 @@ from .simulation import Simulation
 Choose = Callable[[Sequence[Any]], Any]
 """Returns one of the alternatives: `random.Random.choice`, or a draw of Hypothesis."""
 
-_THEMES = ("drain", "drain", "members", "backup", "backup", "routes", "bad", "bad", "outage")
+_THEMES = ("drain", "drain", "members", "backup", "backup", "routes", "bad", "bad", "outage", "full", "failing")
 _TRAPS = ("ports", "image")
 SUBJECTS = (*"11111122222233466", "123", "23", *_THEMES, *_TRAPS)
 """What scenarios are about. The cheap ones are drawn more often."""
@@ -78,6 +78,10 @@ def setup(choose: Choose, subjects: Sequence[str] = SUBJECTS) -> Setup:
         return replace(setup(choose, "123"), bare=False, bad_values=True)
     if subject == "outage":
         return replace(setup(choose, ["bad"]), outages=True)
+    if subject == "full":
+        return replace(setup(choose, ["bad"]), full_disk=True)
+    if subject == "failing":
+        return failing_apps.setup(choose)
     if subject == "routes":
         direct = setup(choose, "11236")
         return replace(direct, parameters=replace(direct.parameters, bastion=True))
@@ -97,6 +101,12 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
         return
     if simulation.setup.outages:
         yield from outages.turn(choose, simulation)
+        return
+    if simulation.setup.full_disk:
+        yield from full_disk.turn(choose, simulation)
+        return
+    if simulation.setup.life:
+        yield from failing_apps.turn(choose, simulation)
         return
     if simulation.setup.bad_values and subject in bad_values.VOTING and _rarely(choose, 4):
         yield from bad_values.turn_with_a_second_fault(choose, simulation)
@@ -215,6 +225,8 @@ def incident(choose: Choose, simulation: Simulation) -> Incident:
     subject, parameters = simulation.setup.subject, simulation.parameters
     if simulation.setup.trap:
         return traps.incident(choose, simulation.setup)
+    if simulation.setup.life:
+        return failing_apps.incident(choose, simulation)
     if parameters.bastion and _rarely(choose, 2):
         return Incident(choose(["forbid", "sever"]), choose(["", choose(parameters.hosts)]))
     kinds = ["kill", "kill", "timeout", "cut", "spoil", "slow", "firewall", "repair"]

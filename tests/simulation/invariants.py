@@ -74,6 +74,8 @@ class Judge:
     plan: Sequence[Entry] | None = None
     """The journal of the plan that the apply was given, or of one that directly preceded it."""
     writes: list[Write] = field(default_factory=list)
+    is_disk_full: bool = False
+    """Whether the journal has refused an entry. From then on, only a rollback may begin unannounced."""
 
     def __post_init__(self) -> None:
         self._approved: list[tuple[str, str]] = []
@@ -108,7 +110,8 @@ class Judge:
         cluster, action = self.cluster, f"'{what}' on {host}"
         require(self.may_change is None or host in self.may_change, "scope", f"{action} is outside mode or --hosts")
         label = self._announcement(host, what)
-        require(label, "record", f"{action} was not announced in the journal")
+        is_excused = self.is_disk_full and what.startswith("rollback of ")
+        require(label or is_excused, "record", f"{action} was not announced in the journal")
         for name in self.lost:
             votes = name in cluster.serving() or name in cluster.voting()
             require(not votes, "quorum", f"{action} treats {name} as lost, while it votes")
@@ -142,14 +145,15 @@ class Judge:
             if host == "marathon":
                 self._extra |= {key for key, task in cluster.tasks.items() if key not in known and not task.path}
             for task in tasks:
-                if task.killed or task.orphan or task.id not in cluster.tasks:
+                if task.killed or task.orphan or not (task.id in cluster.tasks or task.id in cluster.failed):
                     self._judge_approvers(action, host, task)
                     self._judge_end(action, task, apps[task.app][3] if task.app else 0)
             check_data(cluster)
 
     def running_script(self, host: str, step: str) -> None:
-        """The journal has the script of a change before that runs."""
-        require((host, step) in self._sent, "record", f"the script of '{step}' on {host} is not in the journal")
+        """The journal has the script of a change before that runs, if there is room for it."""
+        is_recorded = (host, step) in self._sent
+        require(is_recorded or self.is_disk_full, "record", f"the script of '{step}' on {host} is not in the journal")
         self._sent[host, step] = True
 
     def _announcement(self, host: str, what: str) -> str | None:

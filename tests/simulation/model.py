@@ -11,6 +11,8 @@ is due. It follows ZooKeeper 3.4.6, Mesos 0.28 and Marathon 1.1, as recorded in 
 - Marathon places tasks without regard to maintenance windows.
 - A closed peer port keeps the established connections, so it shuts out only members that start later.
 - An app with `forcePullImage` starts no task while the registry lacks its image.
+- Each failure lengthens the delay of an app's next launch. Every 10 s, Marathon forgets the delays that are over.
+- The leader learns that a task has failed only while its slave is connected. A new leader knows no earlier failure.
 - Marathon reads its znodes when it starts, and kills the tasks that they do not list.
 """
 
@@ -124,13 +126,20 @@ class Host:
 
 @dataclass
 class App:
-    """An app of Marathon. `wanted`: the number of instances that its owner asked for."""
+    """An app of Marathon. `wanted`: the number of instances that its owner asked for.
+
+    `life`: about how many seconds its tasks run before they fail by themselves; 0 if they do not. After a failure, it
+    launches no task for `delay` seconds, until `delayed_until`.
+    """
 
     definition: dict[str, Any]
     version: float
     configured: float
     wanted: int
     deployment: str = ""
+    life: float = 0.0
+    delay: float = 0.0
+    delayed_until: float = 0.0
 
     @property
     def instances(self) -> int:
@@ -157,6 +166,7 @@ class Task:
     """A process under Mesos; `app` is empty for that of another framework.
 
     `killed`: it ends as soon as its slave is connected. `orphan`: it runs, but Mesos and Marathon have forgotten it.
+    `fails_at`: when it fails by itself.
     """
 
     id: str
@@ -169,6 +179,7 @@ class Task:
     path: str = ""
     killed: bool = False
     orphan: bool = False
+    fails_at: float = math.inf
 
 
 def _newer(host: Host, time: float) -> list[str]:
@@ -208,6 +219,8 @@ class Cluster:
         """Whether the registry has the image of the apps with `forcePullImage`."""
         self.apps: dict[str, App] = {}
         self.tasks: dict[str, Task] = {}
+        self.failed: dict[str, Task] = {}
+        """The tasks that the leader knows to have failed, by id, oldest first."""
         self.moment = object()
         """Replaced whenever anything but the time changes."""
         self._serving: set[str] = set()
@@ -420,6 +433,7 @@ class Cluster:
             self.master_leader, self.listed = None, {}
         elif self.master_leader != pid and len(self.voting()) >= online[name].quorum:
             self.master_leader, self.listed, self._led_since = pid, {}, self.now
+            self.failed = {}
             for host in self.hosts.values():
                 self._after(host.delay)
 
@@ -512,6 +526,27 @@ class Cluster:
         ready_at = self._after(host.delay)
         self.tasks[key] = Task(key, name, host.name, host.registration.id, version, self.now, ready_at, path)
         host.data.update(filter(None, [path]))
+        if app and app.life:
+            self._schedule_failure(self.tasks[key], app.life)
+
+    def set_life(self, name: str, seconds: float) -> None:
+        """Let each task of an app fail after about so many seconds; with 0, none any more."""
+        self.apps[name].life, self.apps[name].delayed_until = seconds, 0.0
+        for task in self.tasks_of(name):
+            task.fails_at = math.inf
+            if seconds:
+                self._schedule_failure(task, seconds)
+
+    def _schedule_failure(self, task: Task, life: float) -> None:
+        """Lives differ by up to a fifth, so that the tasks of an app do not stay in step."""
+        factor = 0.8 + 0.04 * (7 * self._number() % 11)
+        task.fails_at = self._after(max(task.ready_at - self.now, 0.0) + factor * life)
+
+    def _delay_launches(self, app: App) -> None:
+        """Follow the defaults of `backoffSeconds`, `backoffFactor` and `maxLaunchDelaySeconds`."""
+        is_forgotten = self.now // 10 > app.delayed_until // 10
+        app.delay = 1.0 if is_forgotten else min(1.15 * app.delay, 3600.0)
+        app.delayed_until = self._after(app.delay)
 
     def cpus(self, host: Host) -> tuple[float, float]:
         """Return the processors that a slave offers, and those that its tasks use."""
@@ -531,8 +566,13 @@ class Cluster:
         for task in [task for task in self.tasks.values() if task.killed and not task.orphan]:
             if self.listed.get(task.host):
                 del self.tasks[task.id]
+        for task in [task for task in self.tasks.values() if task.fails_at <= self.now and not task.orphan]:
+            if self.listed.get(task.host):
+                task.fails_at = self.now  # a slave that was away dates the failure when it recovers
+                self.failed[task.id] = self.tasks.pop(task.id)
+                self._delay_launches(self.apps[task.app])
         for name, app in self.apps.items() if self.stored is None else ():
-            if not app.starts or self.lacks_image(name):
+            if not app.starts or self.lacks_image(name) or self.now < app.delayed_until:
                 continue
             for _ in range(app.instances - len(self.tasks_of(name))):
                 if hosts := [host for host in self.with_room() if app.pinned in ("", host.address)]:

@@ -46,7 +46,8 @@ class Setup:
     `subject`: the chapters that it rolls out (`123`), or `drain`, `members` or `backup`. `bare`: nothing is rolled out
     yet. `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied
     to it. `bad_values`: the operator sets values with which a daemon does not work. `outages`: see `outages.py`.
-    `is_history`: see `histories.py`. `trap`: see `traps.py`.
+    `is_history`: see `histories.py`. `trap`: see `traps.py`. `full_disk`: see `full_disk.py`.
+    `life`: the seconds after which the tasks of the stateless app fail, as each has done once already.
     """
 
     subject: str
@@ -59,6 +60,8 @@ class Setup:
     outages: bool = False
     is_history: bool = False
     trap: str = ""
+    full_disk: bool = False
+    life: int = 0
 
     __repr__ = sparse_repr
 
@@ -214,12 +217,21 @@ class Incident:
                 host.data |= {"/srv/mysql", "/srv/other"}
             case "repair":
                 cluster.has_image = True
+                for name in cluster.apps:
+                    cluster.set_life(name, 0.0)
                 for host in cluster.hosts.values():
                     host.closed = set()
                     host.silent, host.spoiled, host.firewalled, host.delay = {}, set(), False, 3.0
                     for process in host.processes.values():
                         process.stuck = False
         cluster.settle()
+
+
+@dataclass(frozen=True)
+class DockerRestart:
+    """The product has restarted Docker on a host, and waits for its workload (`failing_apps.py`)."""
+
+    host: str
 
 
 @dataclass(frozen=True, repr=False)
@@ -267,11 +279,12 @@ class Command:
     The process dies at its journal entry number `crash`, or after its change number `crash_after`. `meanwhile` happens
     while a person reads gate number `when`; if no person answers, after that many scripts have changed a host.
     The operator presses Ctrl-C once, before the product looks for that the `signal`th time. `cut` loses a connection.
+    From journal entry number `full` on, the disk of the records is full.
 
     A `backup` or `restore` has all `parts` of the model, or these; a restore may name an `app`, or the hosts that are
     `configured`. It takes the last `backup`, the one with this number, or the `newest` of any kind. Before the command,
-    file number `decay` of the backups is damaged. At its flush number `crash_on_disk` it dies, and from number `full`
-    on the disk is full. For `when`, a backup also counts its requests, and a restore its flushes and changes.
+    file number `decay` of the backups is damaged. At its flush number `crash_on_disk` it dies, and `full` counts the
+    flushes of the backups' disk. For `when`, a backup also counts its requests, and a restore its flushes and changes.
     """
 
     operation: str = ""
@@ -309,4 +322,4 @@ class Command:
         return self.approval[:1] in ("y", "n")
 
 
-Move = Edit | HandEdit | Incident | Command
+Move = Edit | HandEdit | Incident | Command | DockerRestart

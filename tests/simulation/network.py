@@ -227,11 +227,11 @@ class Http:
                 self._slave_info(host) | {"active": active, "used_resources": {"cpus": cluster.cpus(host)[1]}}
             )
         tasks = [task for task in cluster.tasks.values() if task.host in cluster.listed and not task.orphan]
-        frameworks = [
-            {"id": key, "name": name, "active": True, "tasks": [self._mesos_task(task) for task in own]}
-            for key, name in _FRAMEWORKS.items()
-            for own in [[task for task in tasks if _framework(task) == key]]
-        ]
+        frameworks = []
+        for key, name in _FRAMEWORKS.items():
+            live = [self._mesos_task(task) for task in tasks if _framework(task) == key]
+            failed = [self._mesos_task(task) for task in cluster.failed.values() if _framework(task) == key]
+            frameworks.append({"id": key, "name": name, "active": True, "tasks": live, "completed_tasks": failed})
         return {"slaves": slaves, "frameworks": frameworks}
 
     def _slave_info(self, host: Host) -> Json:
@@ -243,8 +243,13 @@ class Http:
         return info
 
     def _mesos_task(self, task: Task) -> Json:
+        """Return a task as in tests/payloads/mesos-0.28.0/one-node/master_state.json. A staging one has no status."""
+        times = {"TASK_RUNNING": task.ready_at} if task.ready_at <= self.cluster.now else {}
+        if task.id in self.cluster.failed:
+            times["TASK_FAILED"] = task.fails_at
+        statuses = [{"state": state, "timestamp": EPOCH + time} for state, time in times.items()]
         entry = {"id": task.id, "name": task.app[1:], "framework_id": _framework(task), "slave_id": task.slave}
-        entry |= {"state": "TASK_RUNNING" if task.ready_at <= self.cluster.now else "TASK_STAGING"}
+        entry |= {"state": statuses[-1]["state"] if statuses else "TASK_STAGING", "statuses": statuses}
         if task.path:  # as recorded from Mesos 0.28.0
             volume = {"container_path": "/data", "host_path": task.path, "mode": "RW"}
             entry["container"] = {"type": "DOCKER", "docker": {"image": "image"}, "volumes": [volume]}

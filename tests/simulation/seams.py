@@ -64,12 +64,17 @@ class Process(Protocol):
     acting: network.Acting
     judge: Judge
     cut_off: Host | None
+    fills_record_disk: bool
+    notified: list[str]
 
     def executing(self, host: Host, effects: Sequence[int]) -> Cut | None:
         """Return how the connection breaks in the execution that begins."""
 
     def executed(self, host: Host) -> bool:
         """Return whether an outage holds up the answer of the execution that has run."""
+
+    def require_room(self) -> None:
+        """Raise RecordError if the disk of the records is full."""
 
     def append(self, entry: Entry) -> None:
         """Write to the journal."""

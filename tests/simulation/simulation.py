@@ -21,12 +21,24 @@ import pytest
 from runbook.remote.ssh import routes
 from runbook.services.marathon.daemon.restore_guard import UNFINISHED
 
-from . import approvers, backups, bad_values, bastion, commands, outages, seams, shortcuts, traps
+from . import (
+    approvers,
+    backups,
+    bad_values,
+    bastion,
+    commands,
+    failing_apps,
+    full_disk,
+    outages,
+    seams,
+    shortcuts,
+    traps,
+)
 from .commands import Record, Run
 from .contents import TREE, Shelf
-from .invariants import check_data, require
+from .invariants import Judge, check_data, require
 from .model import MASTER, NEVER_STARTS, SLAVE, TASK_CPUS, ZOOKEEPER, Cluster, Refused
-from .moves import Command, Edit, HandEdit, Incident, Move, Setup
+from .moves import Command, DockerRestart, Edit, HandEdit, Incident, Move, Setup
 from .parameters import MYSQL, NODES, Parameters, nodes
 
 Patching = Callable[[pytest.MonkeyPatch], None]
@@ -46,6 +58,7 @@ def simulated(*patches: Patching) -> Iterator[None]:
             shortcuts.install,
             commands.install,
             approvers.install,
+            full_disk.install,
             bastion.install,
             traps.install,
             *patches,
@@ -110,13 +123,18 @@ class Simulation:
         self.shelf = Shelf(_directory()) if setup.subject == "backup" else None
         app = {"cmd": "serve", "cpus": TASK_CPUS, "mem": 16, "ports": []}
         if setup.web:
-            pulled = traps.PULLED if setup.parameters.registry else {}
-            self.cluster.deploy({"id": "/web", "instances": setup.web, **app, **pulled})
+            image = failing_apps.IN_DOCKER if setup.life else {}
+            if setup.parameters.registry:
+                image = traps.PULLED
+            self.cluster.deploy({"id": "/web", "instances": setup.web, **app, **image})
         if setup.files:
             volume = {"containerPath": "/data", "hostPath": "/srv/files", "mode": "RW"}
             container = {"type": "DOCKER", "docker": {"image": "files"}, "volumes": [volume]}
             self.cluster.deploy({"id": "/files", "instances": 1, "container": container, **app})
         self.cluster.wait(PAUSE)
+        if setup.life:
+            self.cluster.set_life("/web", setup.life)
+            self.cluster.wait(2 * setup.life)
         self._before_bad_values = copy.deepcopy(self.cluster) if setup.bad_values else None  # until an incident
 
     def play(self, move: Move) -> None:
@@ -132,6 +150,8 @@ class Simulation:
                 move.happen(self.cluster)
                 self._note(move)
                 self.counts["incidents"] += 1
+            case DockerRestart():
+                self._restart_docker(move.host)
             case Command():
                 self.run(move)
         self.cluster.wait(PAUSE)
@@ -142,6 +162,17 @@ class Simulation:
         is_bad = self._before_bad_values and not outages.has_harmless_value(self)
         if is_bad and has_run and not self.runs[-1].crashed:
             bad_values.check_taken_back(self.cluster, self._before_bad_values)
+        if has_run and self.setup.full_disk:
+            full_disk.check_notified(self.runs[-1])
+        if has_run and self.setup.life:
+            failing_apps.check_nothing_is_blamed(self.runs[-1])
+
+    def _restart_docker(self, host: str) -> None:
+        """Let the product judge a restart of Docker, in a process that may change nothing."""
+        seams.World.process = process = Run(self.cluster, Command(), self.counts, None, None)
+        process.judge = Judge(self.cluster, self.parameters, may_change=frozenset(), consent=frozenset())
+        self.counts["restarts of Docker"] += 1
+        failing_apps.restart_docker(self.cluster, _file(self.parameters), host)
 
     def _note(self, incident: Incident | None) -> None:
         self._converged = self._undisturbed = False

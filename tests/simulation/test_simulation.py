@@ -37,6 +37,8 @@ SCENARIOS = {
     "outage": 20,
     "ports": 10,
     "image": 10,
+    "full": 6,
+    "failing": 4,
 }
 """How many scenarios are played about each subject."""
 DEAR = ("2", "3", "23")
