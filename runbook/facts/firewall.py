@@ -71,13 +71,19 @@ class FilterRule:
 
         An unknown condition counts as met, except for ACCEPT and RETURN.
         """
+        is_met = self.evaluate(packet)
+        return self.target not in ("ACCEPT", "RETURN") if is_met is None else is_met
+
+    def evaluate(self, packet: Packet) -> bool | None:
+        """Return whether a packet meets all conditions of the rule; None if that depends on an unknown one."""
+        is_met: bool | None = True
         for option, value, is_negated in self._parse_options():
             holds = _evaluate_condition(option, value, packet)
-            if holds is None and option not in _NO_CONDITION and self.target in ("ACCEPT", "RETURN"):
+            if holds is None and option not in _NO_CONDITION:
+                is_met = None
+            elif holds == is_negated:
                 return False
-            if holds is not None and holds == is_negated:
-                return False
-        return True
+        return is_met
 
     def _named(self, options: tuple[str, ...]) -> list[str]:
         return [value for option, value, is_negated in self._parse_options() if option in options and not is_negated]
@@ -140,6 +146,22 @@ class FilterTable:
             if not rule.is_selective:
                 break
         return blocking
+
+    def surely_discards(self, chain: str, packet: Packet) -> bool:
+        """Return whether a rule discards a packet even if each unknown condition turns out in its favour."""
+        return self._judge_favourably(chain, packet) is False
+
+    def _judge_favourably(self, chain: str, packet: Packet) -> bool | None:
+        """Return True if a chain may accept a packet, False if it must discard it, and None if it may pass it on."""
+        for rule in self.rules:
+            if rule.chain != chain or rule.is_policy or (is_met := rule.evaluate(packet)) is False:
+                continue
+            if rule.target in ("ACCEPT", "RETURN"):
+                return True if rule.target == "ACCEPT" else None
+            verdict = False if rule.target in _DISCARDING else self._judge_favourably(rule.target, packet)
+            if verdict or (verdict is False and is_met):
+                return verdict
+        return None
 
     def translates(self, packet: Packet) -> bool:
         """Return whether the table `nat` replaces the source address of a packet."""

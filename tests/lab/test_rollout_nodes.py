@@ -80,7 +80,7 @@ def test_the_second_apply_changes_nothing(rolled_out: Rollouts, chapter: int) ->
     assert second.statuses.keys() <= {"ok"}
     assert second.having("gate") == second.having("change_started") == second.having("sent") == []
     others = [(check["section"], check["evaluated"]) for check in second.having("check", holds=False)]
-    assert others == ([("4.3 crash", False)] if chapter == 4 else [])
+    assert others == {4: [("4.3 crash", False)], 6: [("6.4 durability", False)]}.get(chapter, [])  # passed drills
 
 
 @pytest.mark.parametrize("chapter", NOTEBOOKS)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
 from runbook.operations.completeness import completeness
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.services.marathon.daemon import checks as marathon
 from runbook.services.mesos.master import guards
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.guards import with_votes
@@ -22,10 +24,19 @@ _CAN_SPARE: Mapping[Role, Callable[[Site, str], CheckOutcome]] = {
     "zookeeper": lambda site, host: Ensemble.ask(site).can_spare(host),
     "mesos_master": lambda site, host: with_votes(site, MasterEnsemble.ask(site)).can_spare(host),
 }
-_CAN_REJOIN: Mapping[Role, Callable[[Site, str], CheckOutcome]] = {
+_CAN_REJOIN: Mapping[Role, Callable[[Site, str, Hosts | None], CheckOutcome]] = {
     "zookeeper": peers.can_rejoin,
     "mesos_master": guards.can_rejoin,
+    "marathon": marathon.can_rejoin,
 }
+
+
+def can_rejoin(site: Site, host: str, roles: Collection[Role], hosts: Hosts | None = None) -> CheckOutcome:
+    """Check that new processes of the daemons with these `roles` on a host would get their connections."""
+    for role in _CAN_REJOIN:
+        if role in roles and not (outcome := _CAN_REJOIN[role](site, host, hosts)).holds:
+            return replace(outcome, text=f"{ROLES[role].title}: {outcome.text}")
+    return CheckOutcome(True, "its daemons can rejoin")
 
 
 def takes_part(site: Site, host: HostParameters) -> CheckOutcome:
@@ -50,11 +61,11 @@ def can_do_without(site: Site, host: HostParameters) -> CheckOutcome:
     texts = [complete.text]
     for role in roles:
         outcome = _CAN_SPARE[role](site, host.name)
-        if outcome.holds and not (rejoins := _CAN_REJOIN[role](site, host.name)).holds:
-            outcome = rejoins
         texts.append(f"{ROLES[role].title}: {outcome.text}")
         if not outcome.holds:
             return replace(outcome, text=texts[-1])
+    if not (rejoins := can_rejoin(site, host.name, host.roles)).holds:
+        return rejoins
     if [other.name for other in site.having("marathon")] == [host.name]:
         texts.append("it has the only Marathon: tasks keep running, but none is replaced while the host is down")
     return CheckOutcome(True, "; ".join(texts))

@@ -16,6 +16,7 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
 from runbook.operations.arguments import Validation
 from runbook.operations.completeness import completeness
 from runbook.operations.drain.placement import DrainForecast
+from runbook.operations.drain.quorums import can_rejoin
 from runbook.operations.drills import faults
 from runbook.operations.drills.observer import INTERVAL, Observer
 from runbook.operations.drills.removal import removal
@@ -35,7 +36,6 @@ from runbook.services.marathon.daemon.stalls import none_stalled
 from runbook.services.marathon.daemon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary, foresee_canary
-from runbook.services.zookeeper.peers import can_rejoin
 from runbook.site import HostParameters, Role, Site
 from runbook.site.arguments import HostNames, Metavar, OperationArguments, one_of
 from runbook.site.roles import ROLES
@@ -162,7 +162,7 @@ class FailoverDrill(Operation):
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
         for host, roles in scenario.victims.items():
             faults.require_units(self.hosts().only(host), roles)
-            if "zookeeper" in roles and not (rejoins := can_rejoin(self.site, host, self.hosts())).holds:
+            if not (rejoins := can_rejoin(self.site, host, roles, self.hosts())).holds:
                 raise StepFailed(f"no drill is run, because {rejoins.text}", rejoins.hint)
         if not scenario.hosts("mesos_slave"):
             return scenario

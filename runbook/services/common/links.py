@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
 from runbook.facts import Found, HostFacts, Missing
-from runbook.facts.firewall import FilterRule, FilterRules, Packet
+from runbook.facts.firewall import FilterRule, FilterRules, FilterTable, Packet
 from runbook.facts.names import NameAddresses
 from runbook.facts.reaching import ConnectionFault
 from runbook.remote.checks import CheckOutcome
@@ -47,6 +47,16 @@ class Link:
 
     def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule, str]]:
         """Yield the host, the iptables rule and the command to bypass it, for each rule that blocks this link."""
+        for host, table, chain, packet in self._list_filters():
+            yield from ((host, rule, _build_accept_command(chain, packet)) for rule in table.blocking(chain, packet))
+
+    @property
+    def is_surely_filtered(self) -> bool:
+        """Whether iptables blocks it, whatever the conditions mean that the runbook cannot evaluate."""
+        return any(table.surely_discards(chain, packet) for _, table, chain, packet in self._list_filters())
+
+    def _list_filters(self) -> Iterator[tuple[HostFacts, FilterTable, str, Packet]]:
+        """Yield each host, table and chain that the first packet or its reply passes, with that packet."""
         reply = self.packet.reply
         for host, chain, packet in (
             (self.called, "INPUT", self.packet),
@@ -55,9 +65,7 @@ class Link:
             (self.caller, "INPUT", reply),
         ):
             if isinstance(table := host[FilterRules()], Found):
-                yield from (
-                    (host, rule, _build_accept_command(chain, packet)) for rule in table.value.blocking(chain, packet)
-                )
+                yield host, table.value, chain, packet
 
     @property
     def is_refused(self) -> bool:
@@ -70,8 +78,8 @@ class Link:
 def find_blocked(links: Sequence[Link]) -> list[Link]:
     """Try the links, and return those that would fail even if a daemon listened.
 
-    A refusal counts only if a rule of iptables explains it. A rule that also seems to block an open link has a
-    condition that was misjudged, and explains nothing.
+    A refusal counts only if a rule of iptables surely explains it. A rule that also seems to block an open link has
+    a condition that was misjudged, and explains nothing.
     """
     run_concurrently(
         lambda caller: caller.load(link.attempt for link in links if link.caller is caller),
@@ -88,7 +96,7 @@ def _is_refused_by_rule(link: Link, links: Sequence[Link]) -> bool:
         for host, rule, _ in link.blocking_rules()
         if rule.target == "REJECT" and ("--reject-with" not in rule.words or rule.words[-1] in _REFUSING)
     }
-    if not refusing:
+    if not refusing or not link.is_surely_filtered:
         return False
     opened = (other for other in links if isinstance(other.caller[other.attempt], Missing))
     return bool(refusing - {(host, rule) for other in opened for host, rule, _ in other.blocking_rules()})

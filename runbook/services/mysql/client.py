@@ -290,7 +290,7 @@ _ERRORS: tuple[tuple[frozenset[int], type[ServiceError], str], ...] = (
     ),
     (frozenset({ER.NO_SUCH_TABLE}), NotFound, "list the tables with SHOW TABLES"),
     (
-        frozenset({ER.CON_COUNT_ERROR, ER.SERVER_SHUTDOWN, ER.TOO_MANY_USER_CONNECTIONS}),
+        frozenset({ER.CON_COUNT_ERROR, ER.SERVER_SHUTDOWN, ER.TOO_MANY_USER_CONNECTIONS, ER.USER_LIMIT_REACHED}),
         NotReady,
         "wait, or list the connections with SHOW PROCESSLIST",
     ),

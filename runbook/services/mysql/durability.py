@@ -29,9 +29,11 @@ from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.drill_kills import note_kill
+from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.recovery import KILL, NOT_COUNTED, as_reviewed, declare_kill
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import app_id, tied_to
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
 from runbook.services.mysql.client import Account, MySqlSession
@@ -94,7 +96,8 @@ class DurabilityTest:
         approval = self.hosts.approval
 
         def find() -> Placement:
-            require([Precondition("MySQL restarts on its data", self._check_restart_keeps_data)])
+            has_image = require_image_at_start(self._site, MarathonApp.of(mysql_app(self._site)))
+            require([Precondition("MySQL restarts on its data", self._check_restart_keeps_data), *has_image])
             return Placement.find(self._site)
 
         def requests(place: Placement) -> list[GateRequest]:

@@ -34,7 +34,10 @@ def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcom
             return judge_blocked(blocked)
     elections = [link for link in links if link.packet.destination_port == site.zookeeper.election_port]
     deaf = {link.called.name: link for link in elections if link.is_refused}
-    if deaf and host not in deaf:  # the listener of 3.4.6 ends after three errors, and only a restart brings it back
+    if deaf.keys() - {host}:  # the listener of 3.4.6 ends after three errors, and only a restart brings it back
         text = f"a new process may not rejoin: {'; '.join(f'{link} ({link.error})' for link in deaf.values())}"
-        return CheckOutcome(False, text, hint=f"open that port, or first restart ZooKeeper on {', '.join(deaf)}")
+        hint = f"open that port, or first restart ZooKeeper on {', '.join(deaf)}"
+        if len(deaf) > 1:
+            hint += ", by hand and in a row: the quorum may be lost until the last is back"
+        return CheckOutcome(False, text, hint=hint)
     return judge_blocked([])

@@ -263,10 +263,13 @@ def test_one_irreversible_write_keeps_all_files_of_its_host(timeouts):
         ("", [], True, "a", True),
     ],
 )
-def test_a_daemon_is_started_unless_it_has_recovered(timeouts, instance, writes, was_well, healthy, is_started):
+def test_a_daemon_is_started_unless_it_has_recovered(
+    timeouts, emitted, instance, writes, was_well, healthy, is_started
+):
     host = Host(instance=instance, restarts=[replace(FAILED, was_well=was_well)], writes=writes)
     roll_back(host, checked=health(healthy))
     assert (SHOP in host.done) is is_started
+    assert ("rollback" in [event["event"] for event in emitted]) is is_started  # only then a full disk lets it start
 
 
 def test_a_former_daemon_that_runs_again_gets_time_to_rejoin_before_a_second_restart(timeouts):

@@ -185,14 +185,16 @@ class AppImages:
         self._answers = True
 
     def require(self, item: AppRestore) -> None:
-        """Raise StepFailed if the image is missing, or if that is unknown and the app would be deleted first."""
+        """Raise StepFailed if the image is missing, or if that is unknown and tasks of the app would end."""
         image = ImageName.parse(image_of(item.app.definition))
         if obstacle := self.obstacle(item, ()):
             raise StepFailed(f"not changed, because {obstacle}", "fix this cause, then restore the app again")
-        if item.deletes and self._needs_site_image(item) and not self._answers:
+        if (item.deletes or item.gates) and item.exists and self._needs_site_image(item) and not self._answers:
             hint = "start the registry, and restore the app again"
             raise StepFailed(
-                f"not deleted, because the registry does not answer, and may lack the app's image {image}", hint
+                f"not {'deleted' if item.deletes else 'changed'}, because the registry does not answer, and may lack "
+                f"the app's image {image}",
+                hint,
             )
 
     def obstacle(self, item: AppRestore, coming: Collection[str]) -> str:

@@ -13,7 +13,7 @@ from runbook._util.wording import first
 from runbook.errors import RunbookError, ServiceError, StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.images import InspectedImage
-from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, Precondition
 from runbook.remote.engine.change import Change
 from runbook.remote.gates.tasks import without_listings
 from runbook.remote.hosts import Hosts
@@ -30,16 +30,24 @@ from runbook.site import Site
 from runbook.site.values import with_tag
 
 _TIMEOUTS = Timeouts(connect=3.0, read=10.0, whole=15.0)
+_REGISTRY_FIRST = (
+    "repair the registry first: see `runbook status SITE`. If it is stopped, or you have changed its parameters, "
+    "apply them first with --from 7.3 --to 7.3"
+)
 
 
 @dataclass(frozen=True)
 class MissingImage:
-    """An app whose next task may not get its image. `is_certain`: the registry has answered that it lacks it."""
+    """An app whose next task may not get its image.
+
+    `is_certain`: the registry has answered that it lacks it. `is_silent`: it gave no answer at all.
+    """
 
     app: str
     text: str
     hint: str
     is_certain: bool
+    is_silent: bool
 
 
 def needs_registry(site: Site, app: MarathonApp) -> bool:
@@ -89,8 +97,8 @@ def find_missing_images(site: Site, apps: Iterable[MarathonApp], without: Collec
             hint = f"run `docker push {app.image}` on a host that has it; or give {app.id} another image, or suspend it"
         else:
             text = f"the registry could not be asked for {app.image}, the image of {app.id} ({silence.message})"
-            hint = silence.hint or "repair the registry first: see `runbook status SITE`"
-        missing.append(MissingImage(app.id, text, hint, is_certain=silence is None))
+            hint = _REGISTRY_FIRST if isinstance(silence, ServiceError) else silence.hint or ""
+        missing.append(MissingImage(app.id, text, hint, silence is None, isinstance(silence, NOT_ANSWERING)))
     return missing
 
 
@@ -128,7 +136,7 @@ def require_successors(site: Site, host: str, change: Change) -> None:
     without = [host] if "stop" in change.actions else []
     missing = find_missing_images(site, (app for app in apps if app.instances), without)
     has_registry = "registry" in site.host(host).roles
-    _refuse([item for item in missing if item.is_certain or not has_registry])
+    _refuse([item for item in missing if not (item.is_silent and has_registry)])
 
 
 def _refuse(missing: list[MissingImage]) -> None:

@@ -25,13 +25,14 @@ ENDING = 60.0
 def list_unserving(current: App, desired: App, deployments: Collection[Mapping[str, Any]]) -> list[MarathonTask]:
     """Return the tasks that do not serve, if a replacement by `desired` could end serving ones in their place.
 
-    `deployments` are those that the replacement cancels. Their tasks serve only if they pass a health check.
+    `deployments` are those that the replacement cancels. If the app has a health check, their tasks serve only
+    if they pass it.
     """
     app, target = MarathonApp.of(current), MarathonApp.of(desired)
     tasks, stuck = app.instance_tasks, {deployment["version"] for deployment in deployments}
     if not stuck and len(tasks) <= app.instances:
         return []
-    unserving = [task for task in tasks if not _serves(task, stuck)]
+    unserving = [task for task in tasks if not _serves(task, stuck if app.health_checks else ())]
     kept = math.ceil(target.upgrade.minimum_health * target.instances)
     return unserving if 0 < kept < len(tasks) and len(unserving) < len(tasks) else []
 
@@ -74,6 +75,7 @@ def _wait_until_gone(marathon: Marathon, name: str, tasks: Collection[str]) -> N
 
     if not poll(are_gone, seconds=ENDING, interval=0.5):
         raise StepFailed(
-            f"{name}: its stuck deployment or its tasks did not end within {ENDING:.0f} s, so nothing was sent",
+            f"{name}: its stuck deployment or its tasks did not end within {ENDING:.0f} s. The deployment was "
+            "cancelled, and the app may have shrunk to the tasks that serve; the new definition was not sent",
             "look for tasks that do not end in `runbook board`, then repeat this command",
         )

@@ -26,6 +26,7 @@ from runbook.findings import Finding, list_blamed
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
+from runbook.services.common.daemon.configured import connected
 from runbook.services.common.daemon.desired import declared_settings
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.protection import without_digest
@@ -394,6 +395,15 @@ def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = 
     if spared.holds and host.name in instances.answering and not (rejoins := _can_rejoin(hosts, host, instances)).holds:
         return rejoins
     return spared
+
+
+def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcome:
+    """Check that a new instance on `host` gets its connections. Pass if the present one does not answer."""
+    instances = Instances.ask(site)
+    if host not in instances.answering:
+        return CheckOutcome(True, f"{host} has no connection to lose")
+    with connected(site, hosts) as reachable:
+        return _can_rejoin(reachable, site.host(host), instances)
 
 
 def _can_rejoin(hosts: Hosts, host: HostParameters, instances: Instances) -> CheckOutcome:

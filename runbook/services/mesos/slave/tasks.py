@@ -49,7 +49,7 @@ def ended_tasks(before: Iterable[TaskRecord], leader: ClusterState, destroyed: I
 
 
 def _fails_like_predecessors(task: TaskRecord, others: Iterable[TaskRecord]) -> bool:
-    """Return whether a task has failed about as soon after its start as earlier tasks of its app did.
+    """Return whether a task has failed about as soon after its start as a recent task of its app did.
 
     The leader does not tell why a task has failed, and Mesos also reports one as failed whose executor a restart ended.
     """
@@ -57,7 +57,8 @@ def _fails_like_predecessors(task: TaskRecord, others: Iterable[TaskRecord]) -> 
     if life is None:
         return False
     same_app = (other for other in others if (other.framework_id, other.name) == (task.framework_id, task.name))
-    earlier = (_measure_life(other) for other in same_app if (other.ended or 0.0) < (task.ended or 0.0))
+    since = (task.started or 0.0) - SHORT_LIFE
+    earlier = (_measure_life(other) for other in same_app if since <= (other.ended or 0.0) < (task.ended or 0.0))
     return any(life <= 2 * other + LATENESS for other in earlier if other is not None and other <= SHORT_LIFE)
 
 

@@ -148,7 +148,7 @@ def test_each_quorum_of_the_host_must_hold_without_it(
         monkeypatch.setattr(kind, "ask", lambda site, it=ensemble: it)
     monkeypatch.setattr(quorums, "with_votes", lambda site, ensemble: ensemble)
     for role in ("zookeeper", "mesos_master"):
-        monkeypatch.setitem(quorums._CAN_REJOIN, role, lambda site, host: CheckOutcome(True, ""))
+        monkeypatch.setitem(quorums._CAN_REJOIN, role, lambda *_: CheckOutcome(True, ""))
     cluster = site(members, more="mesos: {master: {allow_even: true}}")
     outcome = quorums.can_do_without(cluster, cluster.hosts[0])
     assert (outcome.holds, outcome.final) == (holds, members < 3)

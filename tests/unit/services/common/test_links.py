@@ -63,7 +63,13 @@ def modes(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         ({}, "-A INPUT -p tcp --dport 2888 -j REJECT --reject-with tcp-reset", 2888),
         ({}, "-A INPUT -p tcp --dport 2888 -j DROP", None),  # the refusal shows that the rule does not apply
         ({}, "-A INPUT -i eth1 -j ACCEPT\n-A INPUT -j REJECT --reject-with icmp-port-unreachable", None),
+        ({}, "-A INPUT -i eth0 -p tcp --dport 2888 -j REJECT", None),  # the peers may use another interface
+        ({}, "-A INPUT -m iprange --src-range 1-2 -j ACCEPT\n-A INPUT -p tcp --dport 2888 -j REJECT", None),
+        ({}, "-A INPUT -p tcp --dport 2888 -m set ! --match-set zk src -j REJECT", None),
+        ({}, "-A INPUT -i eth0 -j public\n-A public -p tcp --dport 2888 -j REJECT", None),
+        ({}, "-A INPUT -j own\n-A own -p tcp --dport 2888 -j REJECT", 2888),
         ({("node3", 3888): REFUSED}, "", 3888),
+        ({("node2", 3888): REFUSED, ("node3", 3888): REFUSED}, "", 3888),
         ({("node2", 3888): REFUSED}, "", None),  # its own restart brings its listener back
     ],
 )

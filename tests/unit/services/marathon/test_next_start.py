@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.errors import EndpointUnreachable, StepFailed
+from runbook.errors import EndpointUnreachable, SecretError, StepFailed
 from runbook.facts import Unknown
 from runbook.pages.board.actions import KillTask, Restart, Scale
 from runbook.remote.engine.change import Change
@@ -89,6 +89,12 @@ def test_a_change_of_a_host_is_refused_for_the_tasks_that_it_names(cluster) -> N
     with pytest.raises(StepFailed, match="/shop"):
         next_start.require_successors(cluster.site, "node1", ENDS_SHOP)
     next_start.require_successors(cluster.site, "node1", replace(ENDS_SHOP, consequence="ends nothing"))
+
+
+def test_a_missing_password_is_no_silence_of_the_registry(cluster) -> None:
+    cluster.error = SecretError("registry.password is not set", "set it")
+    with pytest.raises(StepFailed, match="password is not set"):
+        next_start.require_successors(cluster.site, cluster.site.hosts[0].name, ENDS_SHOP)
 
 
 def test_a_silent_registry_refuses_all_but_a_change_of_its_own_host(cluster) -> None:

@@ -5,6 +5,7 @@ import pytest
 from runbook.pages.board.actions import RollBack
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.apps.rollback import rollback_command
+from runbook.services.marathon.apps.unserving import list_unserving
 from runbook.services.marathon.client import Marathon
 from tests.support.doubles.http_server import Loopback
 from tests.support.doubles.marathon import FakeMarathon, site_of
@@ -65,3 +66,9 @@ def test_a_rollback_on_the_board_spares_them_too_and_no_curl_is_offered():
         step = RollBack(site, "d0")
         step.apply(marathon, step.plan(step.read(marathon)))
     assert (fake.met, fake.sent[-1]) == ([VERSION] * 2, {"version": VERSION})
+
+
+def test_without_a_health_check_every_running_task_serves():
+    tasks = [task(number, app="/web", version=version) for number, version in enumerate([VERSION] * 2 + [STUCK] * 6)]
+    current = {"id": "/web", "instances": 10, "tasks": [item | {"healthCheckResults": []} for item in tasks]}
+    assert list_unserving(current, {"id": "/web", "instances": 6, "mem": 64}, [DEPLOYMENT]) == []

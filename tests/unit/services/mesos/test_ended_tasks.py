@@ -33,8 +33,18 @@ def leader(*, live=(), completed=()):
         (run("shop", 10_000, 10_026, "TASK_LOST"), [run("shop", 9_960, 9_995)], [], True),
         (run("shop", 10_000, 90_000), [run("shop", 9_960, 9_995)], [], True),
         (run("shop", 10_000, 10_026), [run("shop", 1, 9_995)], [], True),
+        (run("shop", 10_000, 10_026), [run("shop", 960, 995)], [], True),
     ],
-    ids=["like before", "first failure", "another app", "destroyed", "lost", "after a day", "once in hours"],
+    ids=[
+        "like before",
+        "first failure",
+        "another app",
+        "destroyed",
+        "lost",
+        "after a day",
+        "once in hours",
+        "long ago",
+    ],
 )
 def test_a_task_that_fails_like_its_predecessors_is_not_blamed(end, earlier, destroyed, is_blamed):
     before = leader(live=[run("shop", 10_000)]).live_tasks
