@@ -47,7 +47,7 @@ def test_a_row_outlives_its_container_which_is_killed_only_once(rolled_out: Roll
     written = "row of this rollout, written (UTC)"
     assert before["container"] != after["container"]
     assert before[written] == after[written]
-    assert "passed" in second.check("a row outlives")["text"]
+    assert "passed" in second.check("a row outlives")["evidence"]
     assert second.having("gate") == []
     with Placement.find(site).server(site).session(Account.root(site)) as session:
         assert "runbook_drill" not in session.catalog().databases

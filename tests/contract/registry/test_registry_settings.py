@@ -79,7 +79,7 @@ def test_status_and_the_daily_check_notice_a_read_only_registry(binary: Path, tm
             registry: {{port: {registry.url.rpartition(":")[2]}}}
         """
         site = Site.parse(parameters, tmp_path / "site.yml")
-        status = ClusterStatus.ask(site)
+        status = ClusterStatus.ask(site, without=["hosts"])
         findings = list(server.answers.function(ClusterReading(site), ModelHost().facts()))
     (part,) = status.parts
     if read_only:
