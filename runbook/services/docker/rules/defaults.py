@@ -44,7 +44,7 @@ def not_reached(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
             names.add(container.environment.get("MARATHON_APP_ID") or container.name)
             keys.update(lacking)
     if names:
-        evidence = f"created without Docker's {', '.join(sorted(keys))}: {first(sorted(names), 10)}"
+        evidence = f"{first(sorted(names), 10)}: created without Docker's {', '.join(sorted(keys))}"
         yield replace(NOT_REACHED.finding(host.name, evidence), items=tuple(sorted(names)))
 
 

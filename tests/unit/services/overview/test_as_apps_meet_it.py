@@ -176,4 +176,4 @@ NEWER = "1970-01-02T00:00:00Z"
 )
 def test_containers_are_named_that_a_setting_has_not_reached(host, lacking):
     findings = ModelCluster(SITE, {"node1": host}).found(not_reached, "node1")
-    assert [item.evidence for item in findings] == [f"created without Docker's {lacking}: web"] * bool(lacking)
+    assert [item.evidence for item in findings] == [f"web: created without Docker's {lacking}"] * bool(lacking)
