@@ -104,7 +104,7 @@ def check_a_cluster(reader: Reader) -> None:
     finally:
         reader.on("node2", "rm /etc/mesos-slave/work_dir.bak && systemctl restart mesos-slave")
     reader.wait_for_status()
-    reader.follow("cluster_check")
+    reader.follow("cluster_check", status=3)
 
 
 @scene
