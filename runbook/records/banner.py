@@ -16,11 +16,11 @@ from runbook.outcomes import Outcome
 from runbook.records.briefing import approvals, changes
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage
+from runbook.records.drafts import BANNER_TAG as TAG
 from runbook.records.history import ChapterHistory, History
 from runbook.views.lines import INDENT, Line
 from runbook.views.marks import LITERAL
 
-TAG = "runbook-outcome"
 _LONGEST_TEXT = 8
 _ALERTS = {
     Outcome.FAILED: "danger",
@@ -52,7 +52,7 @@ def build_cell(
     ]
     html = str(Markup('<div class="{}">{}</div>').format(LITERAL, Markup().join(parts)))
     # An empty line would end the HTML, and JupyterLab cuts out what stands between dollar signs before it reads it.
-    source = html.replace("\n", "&#10;").replace("$", "&#36;").replace("\\", "&#92;")
+    source = html.translate(VISIBLE).replace("\n", "&#10;").replace("$", "&#36;").replace("\\", "&#92;")
     return {"cell_type": "markdown", "id": TAG, "metadata": {"tags": [TAG]}, "source": source}
 
 

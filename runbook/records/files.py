@@ -40,6 +40,14 @@ def replace(path: Path, content: bytes) -> None:
         publish(names)
 
 
+def append(path: Path, content: bytes) -> None:
+    """Add to the end of an existing file, and sync it. Raises RecordError; a part may have been written then."""
+    with writing(path), open(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW), "wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+
+
 @contextmanager
 def staged(contents: Mapping[Path, bytes]) -> Iterator[dict[Path, str]]:
     """Write files under temporary names, so that a full disk is detected before any of them appears.
@@ -72,6 +80,12 @@ def read(path: Path) -> bytes:
     with _open_regular_file(path, LARGEST) as file:
         content = file.read(os.fstat(file.fileno()).st_size)  # `read(LARGEST)` would allocate that much for each file
         return content + file.read(LARGEST - len(content)) if file.peek(1) else content  # a journal may have grown
+
+
+def read_lines(path: Path) -> Iterator[bytes]:
+    """Yield the lines of a regular file of at most `LARGEST_HASHED` bytes. Raises the same errors as `read`."""
+    with _open_regular_file(path, LARGEST_HASHED) as file:
+        yield from file
 
 
 def digest(path: Path) -> str:

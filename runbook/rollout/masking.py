@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import Any
 
 import nbformat
 from nbformat import NotebookNode
@@ -33,11 +34,16 @@ class NotebookSerializer:
 
 def _mask_and_format_cell(plain: str) -> str:
     """Mask the secrets in a cell, given as JSON, and return its text for the notebook file."""
-    cell = nbformat.from_dict(json.loads(plain))
+    return notebook_files.format_cell(mask_stored_cell(json.loads(plain)))
+
+
+def mask_stored_cell(stored: dict[str, Any]) -> NotebookNode:
+    """Return a copy of a notebook's cell, with the secrets masked in its outputs and its code."""
+    cell: NotebookNode = nbformat.from_dict(stored)
     redact_outputs(cell)
     if cell.cell_type == "code" and (source := mask_cell(cell.source)) != cell.source:
         cell.source = GUARD + source
-    return notebook_files.format_cell(cell)
+    return cell
 
 
 def redact_outputs(cell: NotebookNode) -> None:

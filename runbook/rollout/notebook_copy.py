@@ -3,18 +3,30 @@
 from __future__ import annotations
 
 import os
+from contextvars import ContextVar
 from pathlib import Path
 
 SESSION = "JPY_SESSION_NAME"
 """Environment variable of a Jupyter kernel with the path of its notebook (jupyter_server, `get_kernel_env`)."""
+PAPERMILL_INPUT = "PAPERMILL_INPUT_PATH"
+"""The same for a kernel of papermill, which the provisioner sets from `loaded_by_papermill`."""
+loaded_by_papermill: ContextVar[str] = ContextVar("loaded_by_papermill", default="")
+"""In papermill's process: the absolute path of the notebook that it has loaded last."""
 
 
-def find() -> Path | None:
+def find(variable: str = SESSION) -> Path | None:
     """Return the file of the notebook that runs in this Jupyter kernel, or None if its launcher has not named it."""
-    path = Path(os.environ.get(SESSION, "")).absolute()
+    path = Path(os.environ.get(variable, "")).absolute()
     if path.suffix == ".ipynb" and path.is_file():
         return path
     return None
+
+
+def find_running() -> Path | None:
+    """Return the same, also under papermill. Started from JupyterLab, that inherits another notebook's `SESSION`."""
+    if os.environ.get(PAPERMILL_INPUT):
+        return find(PAPERMILL_INPUT)
+    return find()
 
 
 def name_copy(path: Path, chapter: str) -> str:

@@ -3,7 +3,7 @@
 - `opening`: validate the notebook's parameters, and load the site
 - `record`: the journal of the open chapter, and its hold on the lock of the cluster
 - `inputs`: refuse a cell whose parameters have changed since the chapter was opened
-- `kept_notebook`, `chapter_text`: the notebook that a kernel keeps of its run
+- `kept_notebook`, `notebook_text`: the notebook that a kernel keeps of its run
 - `connections`: the hosts, with the approvals and limits of this run
 - `calls`: what `@section` does around a method; `sections`: the start, the errors and the end of a section
 - `reading`: a `show_` section of a chapter that is not open

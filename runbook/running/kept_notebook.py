@@ -1,6 +1,6 @@
-"""The notebook that a kernel keeps of one run of a chapter: the chapter's text, and the cells as they ran.
+"""The notebook that a kernel keeps of one run of a chapter: its author's text, and the cells as they ran.
 
-It is a draft in the record, which is rewritten at each cell (`records/drafts.py`). It has the shape of a notebook that
+It is a draft in the record, to which each cell appends (`records/drafts.py`). It has the shape of a notebook that
 papermill has run, so papermill can run it again with other parameters. A rollout keeps its engine's notebook instead.
 """
 
@@ -19,10 +19,10 @@ from runbook._util.paths import upwards
 from runbook._util.stdio import print_note
 from runbook.errors import RecordError, RunbookError
 from runbook.records import drafts, files, record
+from runbook.records.drafts import Cell
 from runbook.rollout import notebook_copy, parameter_cells
 from runbook.rollout.kernels.cell_log import CellLog, Output, RanCell
-from runbook.running import chapter_text
-from runbook.running.chapter_text import Cell
+from runbook.running import notebook_text
 from runbook.running.inputs import read_parameters
 from runbook.running.protocol import Runnable
 from runbook.secrets import redact
@@ -39,16 +39,18 @@ class KeptNotebook:
     """
 
     def __init__(self, chapter: Runnable, log: CellLog, directory: Path, run: str | None) -> None:
-        from runbook.rollout.masking import NotebookSerializer  # imports nbformat, which a rollout's kernel can spare
-
-        self.name, template = _find_template(chapter)
-        self._passages = chapter_text.read_passages(template)
+        self._notebook = notebook_copy.find_running()
+        self._kind = type(chapter).__name__
+        self.name = _name_notebook(chapter, self._notebook)
+        self._passages: list[notebook_text.Passage] = []
+        self._positions: dict[int, int | None] = {}  # of each slot's passage
+        self._last_position = -1
+        self._is_appendable = False
         self._log = log
         self._record = record.name_of(directory)
         self._path = drafts.locate(directory.absolute(), self.name, run)
         self._parameters = read_parameters(chapter)
         self._opening = log.list_cells()[-1]
-        self._serializer = NotebookSerializer()
         log.on_change = self._save_draft
 
     def end(self, shown: object, *, is_left: bool) -> None:
@@ -57,19 +59,16 @@ class KeptNotebook:
         `shown` is the summary or the error that ends the run, which its cell has not displayed yet; None without one.
         `is_left`: the run ends without the cell that finishes it.
         """
-        from runbook.rollout.masking import NotebookSerializer
-
         self._log.on_change = None
         cells = self._log.list_cells()
         self._log.forget(keeps=lambda cell: cell.began is None or self._sets_parameters(cell))
         if is_left or shown is None:
             self._drop_next_run(cells)
         if is_left:
-            cells.append(RanCell(_format_last_cell(self._opening), None))
+            cells.append(RanCell(_format_last_cell(self._opening), None, number=cells[-1].number + 1))
         if shown is not None:
             cells[-1].outputs += _format_outputs(shown)
-        self._serializer = NotebookSerializer()  # masks all cells with the secrets that are known by now
-        self._write_notebook(cells)
+        self._write_draft(cells)  # with the notes that are saved, and the secrets that are known by now
 
     def _drop_next_run(self, cells: list[RanCell]) -> None:
         """Remove from the end of `cells` the running one that opens a chapter again, and the parameters before it."""
@@ -80,28 +79,44 @@ class KeptNotebook:
             cells.pop()
 
     def _save_draft(self) -> None:
-        """Rewrite the draft with the cells so far. Print a RecordError instead of raising it."""
+        """Append the cells that have changed to the draft. Print a RecordError instead of raising it."""
+        changed = [cell for cell in self._log.take_changed() if cell.number >= self._opening.number]
         try:
-            self._write_notebook(self._log.list_cells())
+            if self._is_appendable:
+                lines = (self._format_line(cell.number, cell, _build_cell(cell)) for cell in changed)
+                files.append(self._path, b"".join(lines))
+            else:
+                self._write_draft(self._log.list_cells())
         except RecordError as error:  # the cell must still run: it may roll back
+            self._is_appendable = False
             print_note(str(error))
 
-    def _write_notebook(self, cells: list[RanCell]) -> None:
-        """Replace the draft in the record with a masked notebook of these cells and the chapter's text."""
-        import nbformat
-
+    def _write_draft(self, cells: list[RanCell]) -> None:
+        """Replace the draft in the record with these cells, and with the text of the notebook as it is saved now."""
+        if self._notebook is not None and state.opens_class(self._notebook, self._kind):
+            self._passages = notebook_text.read_passages(self._notebook) or self._passages
+        self._positions, self._last_position = {}, -1
         position = next(index for index, cell in enumerate(cells) if cell.request == self._opening.request)
-        entries = [*self._build_preamble(cells[:position]), *((cell, _build_cell(cell)) for cell in cells[position:])]
-        notebook = {
-            "cells": chapter_text.interleave(self._passages, entries),
-            "metadata": {},
-            "nbformat": 4,
-            "nbformat_minor": 5,
-        }
-        parameter_cells.bind_to_record(notebook, self._record)
+        preamble = self._build_preamble(cells[:position])
+        parameter_cells.bind_to_record({"cells": [stored for _, stored in preamble]}, self._record)
+        lines = [drafts.format_texts([passage.texts for passage in self._passages])]
+        lines += (self._format_line(slot, *entry) for slot, entry in enumerate(preamble, -len(preamble)))
+        lines += (self._format_line(cell.number, cell, _build_cell(cell)) for cell in cells[position:])
         with files.writing(self._path.parent):
             self._path.parent.mkdir(exist_ok=True)
-        files.replace(self._path, self._serializer.serialize(nbformat.from_dict(notebook)))
+        files.replace(self._path, b"".join(lines))
+        self._is_appendable = True
+
+    def _format_line(self, slot: int, ran: RanCell, stored: Cell) -> bytes:
+        """Return the masked line of a cell in the draft. For a new slot, find and remember the cell's passage."""
+        from runbook.rollout.masking import mask_stored_cell  # imports nbformat, which a rollout's kernel can spare
+
+        if slot not in self._positions:
+            position = notebook_text.find_position(self._passages, ran, stored, self._last_position)
+            self._positions[slot] = position
+            if position is not None:
+                self._last_position = position
+        return drafts.format_cell(slot, self._positions[slot], mask_stored_cell(stored))
 
     def _sets_parameters(self, cell: RanCell) -> bool:
         return not parameter_cells.list_constants(cell.source).isdisjoint(self._parameters)
@@ -148,22 +163,20 @@ def _opens_chapter(cell: RanCell) -> bool:
     return bool(re.search(r"\b[A-Z]\w*\.open\(", cell.source))
 
 
-def _find_template(chapter: Runnable) -> tuple[str, Path | None]:
-    """Return the name for a chapter's notebook, and the notebook that has its text, if there is one."""
+def _name_notebook(chapter: Runnable, running: Path | None) -> str:
+    """Return the name of a run's notebook: that of the `running` one if it opens the chapter, else the usual one."""
     from runbook.workspace.layout import FILES  # imports jinja2, which a rollout's kernel can spare
 
     kind = type(chapter).__name__
-    session = notebook_copy.find()
-    directories = [upwards("notebooks"), FILES / "notebooks"]
-    originals = [path for directory in directories for path in state.find_notebooks(directory, kind, chapter.number)]
-    templates = originals
-    if session is not None and state.opens_class(session, kind):
-        templates = [session, *originals]
-    if not templates:
+    if running is not None and state.opens_class(running, kind):
+        paths = [running]
+    else:
+        directories = [upwards("notebooks"), FILES / "notebooks"]
+        paths = [path for directory in directories for path in state.find_notebooks(directory, kind, chapter.number)]
+    if not paths:
         title = re.sub(r"\W+", "_", chapter.title.lower())
-        return f"{chapter.number.zfill(2)}_{title}", None
-    named = (originals or templates)[0]
-    return notebook_copy.name_copy(named, chapter.number).removesuffix(".ipynb"), templates[0]
+        return f"{chapter.number.zfill(2)}_{title}"
+    return notebook_copy.name_copy(paths[0], chapter.number).removesuffix(".ipynb")
 
 
 def _build_cell(cell: RanCell, *tags: str) -> Cell:

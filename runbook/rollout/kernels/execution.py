@@ -22,6 +22,7 @@ from runbook.errors import RecordError
 from runbook.output import OUTPUT
 from runbook.records import files, record
 from runbook.rollout.kernels.cell_log import LARGEST_OUTPUT as LARGEST_OUTPUT
+from runbook.rollout.kernels.cell_log import measure_output
 from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.masking import NotebookSerializer, redact_outputs
 from runbook.rollout.pulse import Pulse
@@ -213,13 +214,18 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
 
     def process_message(self, msg: dict[str, Any], cell: NotebookNode, cell_index: int) -> NotebookNode | None:
         """Beat the pulse, and add a kernel's message to the cell. Output beyond `LARGEST_OUTPUT` is only counted."""
-        if msg["msg_type"] in OUTPUT:
+        if msg["msg_type"] == "clear_output":
+            self._kept = 0
+        elif msg["msg_type"] in OUTPUT:
             self._pulse.beat()
-            content = msg["content"]
-            size = len(content.get("text", "")) + sum(len(str(value)) for value in content.get("data", {}).values())
-            if self._kept + size > LARGEST_OUTPUT:
-                self._cut, self._messages = self._cut + size, self._messages + 1
-                return None
+            content, room = msg["content"], LARGEST_OUTPUT - self._kept
+            size = measure_output(content)
+            if size > room:
+                beginning = content.get("text", "")[:room]
+                self._cut, self._messages = self._cut + size - len(beginning), self._messages + 1
+                if not beginning:
+                    return None
+                msg, size = {**msg, "content": {**content, "text": beginning}}, len(beginning)
             self._kept += size
         return cast(NotebookNode | None, super().process_message(msg, cell, cell_index))
 

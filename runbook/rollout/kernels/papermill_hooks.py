@@ -42,11 +42,12 @@ def end_recorded_approvals() -> None:
         return
 
     def load_notebook_node(notebook_path: Any) -> Any:
-        """Load a notebook. If it lies in a record, revoke its approvals in the loaded copy."""
+        """Load a notebook, and remember its path. If it lies in a record, revoke its approvals in the loaded copy."""
         from runbook.records import record  # papermill's start does not need these
-        from runbook.rollout import parameter_cells
+        from runbook.rollout import notebook_copy, parameter_cells
 
         notebook = load(notebook_path)
+        notebook_copy.loaded_by_papermill.set(str(Path(str(notebook_path)).absolute()))
         if isinstance(notebook_path, str | Path) and (name := record.find_enclosing(Path(notebook_path))):
             parameter_cells.end_approvals(notebook, name)
         return notebook

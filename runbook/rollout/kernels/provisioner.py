@@ -20,6 +20,7 @@ from jupyter_client.provisioning.factory import KernelProvisionerFactory
 from jupyter_client.provisioning.local_provisioner import LocalProvisioner
 
 from runbook._util.stdio import write_to_terminal
+from runbook.rollout import notebook_copy
 from runbook.rollout.kernels import kernel_app, stopping
 
 NAME = "runbook-fork"
@@ -58,8 +59,13 @@ class WaitingProvisioner(LocalProvisioner):
     """Starts local kernels. A shutdown first waits until the kernel has closed a chapter in mode `apply`."""
 
     async def pre_launch(self, **options: Any) -> dict[str, Any]:
-        """Return the launch options. A kernel of this Python environment also loads the extension `stopping`."""
+        """Return the launch options. A kernel of this Python environment also loads the extension `stopping`.
+
+        A kernel of papermill gets the path of its notebook, whose text a record keeps.
+        """
         launch = await super().pre_launch(**options)
+        if notebook := notebook_copy.loaded_by_papermill.get():
+            launch["env"] = {**launch["env"], notebook_copy.PAPERMILL_INPUT: notebook}
         program, *arguments = launch["cmd"]
         if _is_this_python(program) and any(name in arguments for name in _PROGRAMS):
             launch["cmd"] = [program, *arguments, *stopping.ARGUMENTS]

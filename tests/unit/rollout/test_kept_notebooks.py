@@ -7,7 +7,7 @@ import shutil
 
 import nbformat
 import pytest
-from nbformat.v4 import new_markdown_cell
+from nbformat.v4 import new_code_cell, new_markdown_cell
 
 from runbook.records.verification import verify
 from tests.support.running.entries import BIN, COMMANDS, NOTEBOOK, SITE, shop_in
@@ -88,6 +88,45 @@ def test_each_run_keeps_its_cells_and_refuses_outdated_input(shop):
     planned = read(shop.record / "20_shop-run-1-plan.ipynb")
     assert [cell.source for cell in planned.cells if cell.cell_type == "code"].count(opening) == 1
     assert finish not in [cell.source for cell in read(shop.record / "20_shop-run-3-apply.ipynb").cells]
+
+
+def list_notes(path):
+    return [cell.source for cell in read(path).cells[1:] if cell.cell_type == "markdown"]
+
+
+def test_papermill_keeps_the_notes_of_an_own_notebook_and_no_other_text(shop):
+    shop.write_notebook("plan", MARKER, "chapter.nothing()", MARKER)
+    notebook = read(shop.directory / NOTEBOOK)
+    stock = nbformat.from_dict({**notebook, "cells": [new_markdown_cell("Stock text"), *notebook.cells]})
+    nbformat.write(stock, shop.directory / NOTEBOOK)
+    picture = {"a.png": {"image/png": "AAAA"}}
+    notebook.cells[4:5] = [new_markdown_cell("My note", attachments=picture), notebook.cells[4]]
+    notebook.cells.insert(-1, new_code_cell("%%capture\nprint('once')"))
+    nbformat.write(notebook, shop.directory / "incident.ipynb")
+    shop.start(["papermill", "incident.ipynb", "out.ipynb"])
+    assert shop.wait_for_end() == 0, shop.log.read_text()
+    kept = shop.record / "20_incident.ipynb"
+    assert list_notes(kept) == ["My note"]
+    cells = read(kept).cells[-7:]
+    assert [cell.source for cell in cells] == [cell.source for cell in notebook.cells[1:]]
+    assert cells[3].attachments == picture
+
+
+def test_a_cell_only_appends_to_the_draft_and_a_later_note_is_kept(shop):
+    browser, (parameters, opening, _, finish) = open_jupyterlab(shop, "plan", MARKER)
+    assert list(map(browser.run, [parameters, opening])) == ["ok"] * 2
+    (draft,) = (shop.record / "drafts").iterdir()
+    before, inode = draft.read_bytes(), draft.stat().st_ino
+    assert [browser.run("print('x' * 1000)") for _ in range(20)] == ["ok"] * 20
+    assert (draft.stat().st_ino, draft.read_bytes()[: len(before)]) == (inode, before)
+    assert draft.stat().st_size - len(before) < 20 * 2000
+    working_copy = shop.record / "working-copies/20_shop.ipynb"
+    notebook = read(working_copy)
+    notebook.cells.append(new_markdown_cell("Written meanwhile"))
+    nbformat.write(notebook, working_copy)
+    assert browser.run(finish) == "ok"
+    end(shop)
+    assert list_notes(shop.record / "20_shop.ipynb") == ["About the first cell", "Written meanwhile"]
 
 
 @LONG
