@@ -1,4 +1,4 @@
-"""`runbook record`: verify, sign and close records. `reading` has the other commands of the group."""
+"""`runbook record`: verify, sign, close and restore records. `reading` has the other commands of the group."""
 
 from __future__ import annotations
 
@@ -162,6 +162,20 @@ def record_close(directory: Path, reason: str | None) -> None:
 
     history = close_abandoned(directory, reason)
     echo(": ".join(filter(None, [f"{directory}: closed: {history.outcome}", history.stopped])))
+
+
+@record.command("restore-notebooks")
+@click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
+def record_restore_notebooks(directory: Path) -> None:
+    """Restore the edited or removed notebooks of RECORD.
+
+    Each gets the bytes with which it was sealed, and its edits are lost. A record with any other modification is
+    refused.
+    """
+    from runbook.records.closing import restore_notebooks
+
+    restored = restore_notebooks(directory)
+    echo("\n".join(f"{path}: restored" for path in restored) or f"{directory}: no notebook was edited")
 
 
 for command in READING:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from runbook._util.hashing import sha256
 from runbook._util.interactive import operator
+from runbook._util.ownership import make_private_directory
 from runbook._util.stdio import print_note
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
@@ -20,6 +21,7 @@ from runbook.records import (
     files,
     index,
     journal,
+    notebook_files,
     notification,
     record,
     record_json,
@@ -116,7 +118,7 @@ def _finish_abandoned_record(directory: Path, reason: str | None) -> History:
             files.create(directory / SEAL, record_json.seal(files.read(directory / RECORD)))
             return record.history_of(directory)
         for name in files.names(directory):
-            if name.startswith(files.TEMPORARY):
+            if Path(name).name.startswith(files.TEMPORARY):
                 (directory / name).unlink()
         history = record.history_of(directory)
         if attempts.is_just_started(files.read(directory / journal.NAME)):
@@ -264,6 +266,24 @@ def reopen(directory: Path, entry: Mapping[str, Any]) -> None:
     except BaseException:
         record.release(directory)
         raise
+
+
+def restore_notebooks(directory: Path) -> list[Path]:
+    """Replace each edited or removed notebook of a closed record with its sealed bytes, and return their paths.
+
+    Raises RecordError if anything else was modified, or a file cannot be written.
+    """
+    verified = verification.verify(directory)
+    names = {path.name for path in verified.restorable}  # one that an attempt lacks is also blamed on its successor
+    others = [*(str(fault) for fault in verified.faults if fault.file.name not in names), *verified.unverified]
+    if others:
+        raise RecordError(f"{others[0]}: no sealed copy can restore this", "keep the record unchanged as evidence")
+    for path, content in verified.restorable.items():
+        with files.writing(path.parent):
+            make_private_directory(path.parent, exist_ok=True)
+        files.replace(path, content)
+        notebook_files.make_read_only(path)
+    return list(verified.restorable)
 
 
 def _seal_notebooks(directory: Path, history: History) -> None:

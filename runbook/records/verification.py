@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -17,7 +18,7 @@ from typing import Any
 
 from runbook._util.hashing import sha256
 from runbook.errors import RecordError
-from runbook.records import attempts, fast_json, files, journal, record, record_json, viewing
+from runbook.records import attempts, fast_json, files, journal, record, record_json, sealed, viewing
 from runbook.records.journal import MALFORMED, Fault, ParsedJournal
 from runbook.records.record import FORMAT, RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS, VERIFICATION, has_statements, of_content
@@ -54,6 +55,8 @@ class Verification:
     """The names of the files in `record.json`."""
     viewed: dict[Path, bytes] = field(default_factory=dict)
     """The recorded content of each notebook that a viewer has saved again."""
+    restorable: dict[Path, bytes] = field(default_factory=dict)
+    """The sealed bytes of each notebook that was edited or removed."""
 
     @property
     def ok(self) -> bool:
@@ -240,8 +243,7 @@ def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) ->
             _verify_statements(result, fast_json.loads(derived), derived)
         elif seal in (None, record_json.seal(data)):
             _verify_statements(result, content, data)
-    sealed = seal in (None, record_json.seal(data))
-    if sealed:
+    if seal in (None, record_json.seal(data)):
         _verify_previous(result, content.get("previous"), chain)
         _verify_plan(result, content.get("plan"))
     for other, link in later(directory, chain).items():
@@ -276,7 +278,22 @@ def _compare_files(
             faults.append(Fault(path, 0, "added after the record was closed"))
         elif hashes[name] != expected and path not in {fault.file for fault in faults}:
             faults.append(Fault(path, 0, "modified"))
+    _find_restorable(result, recorded, faults)
     return hashes, faults
+
+
+def _find_restorable(result: Verification, recorded: Mapping[str, Any], faults: list[Fault]) -> None:
+    """Add to `result` each notebook with a fault whose sealed bytes are intact, and a note on how to restore it."""
+    directory, faulty = result.directory, {fault.file for fault in faults}
+    for name, digest in recorded.items():
+        path = directory / name
+        if path.suffix != ".ipynb" or path not in faulty:
+            continue
+        is_inside = Path(os.path.realpath(path.parent)).is_relative_to(os.path.realpath(directory))
+        if is_inside and (content := sealed.read(directory, str(digest))):
+            result.restorable[path] = content
+            command = f"runbook record restore-notebooks {shlex.quote(str(directory))}"
+            result.notes.append(f"{name} is only a copy, and its sealed bytes are intact; run: {command}")
 
 
 def _hash_file(result: Verification, path: Path, recorded: str | None) -> str:

@@ -17,7 +17,7 @@ from typing import Any
 
 from runbook._util.hashing import sha256
 from runbook.errors import RecordError
-from runbook.records import files, notebook_files
+from runbook.records import files, notebook_files, sealed
 from runbook.records.journal import MALFORMED
 
 _CHECKPOINTS = ".ipynb_checkpoints"
@@ -46,37 +46,39 @@ def recover_notebook(path: Path, digest: str) -> bytes | None:
         return None
     with suppress(*_UNREADABLE):  # the caller reports the file as modified
         notebook = json.loads(files.read(path))
-        sealed = notebook_files.to_bytes(notebook)
-        if sha256(sealed) == digest:
-            return sealed
+        derived = notebook_files.to_bytes(notebook)
+        if sha256(derived) == digest:
+            return derived
         notebook["metadata"].setdefault("kernelspec", {})["name"] = "python3"  # the viewer may have another name for it
-        sealed = notebook_files.to_bytes(notebook)
-        if sha256(sealed) == digest:
-            return sealed
-        return _recover_from_checkpoint(path, sealed, digest) or _recover_unsealed(notebook, digest)
+        derived = notebook_files.to_bytes(notebook)
+        if sha256(derived) == digest:
+            return derived
+        return _recover_from_checkpoint(path, derived, digest) or _recover_unsealed(notebook, digest)
     return None
 
 
 def seal_notebooks(directory: Path, earlier: Collection[Path]) -> None:
-    """Rewrite the notebooks of a record in the sealed form, except those in `earlier`, which have their hash already.
+    """Rewrite the notebooks of a record in the sealed form, and store their bytes where no viewer writes.
 
-    Raises RecordError if a file cannot be written.
+    Those in `earlier` have their hash already, and keep their form. Raises RecordError if a file cannot be written.
     """
     for path in _list_notebooks(directory):
-        if path in earlier:
-            continue
         try:
             content = files.read(path)
-            sealed = notebook_files.to_bytes(json.loads(content))
         except _UNREADABLE:
-            continue  # a damaged notebook is evidence as it is
-        if sealed != content:
-            files.replace(path, sealed)
+            continue
+        final = content
+        if path not in earlier:
+            with suppress(*MALFORMED):  # a damaged notebook is evidence as it is
+                final = notebook_files.to_bytes(json.loads(content))
+        if final != content:
+            files.replace(path, final)
+        sealed.store(directory, final)
 
 
 def protect_notebooks(directory: Path) -> None:
-    """Make the notebooks of a record read-only. Raises RecordError."""
-    for path in _list_notebooks(directory):
+    """Make the notebooks of a record, and their sealed bytes, read-only. Raises RecordError."""
+    for path in (*_list_notebooks(directory), *(directory / sealed.DIRECTORY).glob("*.json")):
         notebook_files.make_read_only(path)
 
 
@@ -87,11 +89,11 @@ def _list_notebooks(directory: Path) -> list[Path]:
 # notebooks of records up to format 7, which were hashed as their writer had left them
 
 
-def _recover_from_checkpoint(path: Path, sealed: bytes, digest: str) -> bytes | None:
+def _recover_from_checkpoint(path: Path, derived: bytes, digest: str) -> bytes | None:
     """Return the copy that JupyterLab made when it opened a notebook, if it has this hash and this sealed form."""
     with suppress(*_UNREADABLE):
         content = files.read(path.parent / _CHECKPOINTS / f"{path.stem}-checkpoint.ipynb")
-        if sha256(content) == digest and notebook_files.to_bytes(json.loads(content)) == sealed:
+        if sha256(content) == digest and notebook_files.to_bytes(json.loads(content)) == derived:
             return content
     return None
 

@@ -22,7 +22,7 @@ from in_toto_attestation.v1.statement import Statement
 
 from runbook import settings
 from runbook.cli import main
-from runbook.records import closing, journal, record, statement
+from runbook.records import closing, files, journal, record, statement
 from runbook.records.record import RECORD
 from runbook.records.statement import PROVENANCE, VERIFICATION
 from runbook.records.verification import chain_in, verify
@@ -74,7 +74,7 @@ def outputs(originals: Path, tmp_path: Path) -> Path:
 def test_statement_names_what_was_run_with_what(originals: Path) -> None:
     first, second, _ = record.all_of(originals)
     content = content_of(second / PROVENANCE)
-    names = {path.name for path in second.iterdir()} - {PROVENANCE, VERIFICATION}
+    names = set(files.names(second)) - {PROVENANCE, VERIFICATION}
     assert {item["name"] for item in content["subject"]} == names
     definition, details = content["predicate"]["buildDefinition"], content["predicate"]["runDetails"]
     gate = {"section": "1.1", "name": "restart", "by": "--yes"}
@@ -231,7 +231,7 @@ def _pieces(chance: random.Random, pieces: list[Any], other: Any) -> list[Any]:
 @contextmanager
 def modified_file(chance: random.Random, directory: Path) -> Iterator[bool]:
     """Modify, remove or add a file of a record. Yields whether anything was changed."""
-    path = chance.choice(sorted(directory.iterdir()))
+    path = directory / chance.choice(files.names(directory))
     original = path.read_bytes()
     path.chmod(0o644)
     kind = chance.choice(["bytes", "bytes", "lines", "remove", "add", "exchange"])
@@ -240,7 +240,7 @@ def modified_file(chance: random.Random, directory: Path) -> Iterator[bool]:
         path = path.with_name(chance.choice(["more", ".more", f"{path.name}.orig"]))
         changed = original
     elif kind == "exchange":
-        changed = chance.choice(sorted(directory.iterdir())).read_bytes()
+        changed = (directory / chance.choice(files.names(directory))).read_bytes()
     elif kind == "lines":
         changed = b"".join(_pieces(chance, original.splitlines(keepends=True), b"{}\n"))
     elif kind == "bytes":

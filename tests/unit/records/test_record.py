@@ -67,9 +67,10 @@ def test_record_json_has_parameters_with_references_to_secrets(content: dict[str
 
 
 def test_record_json_has_the_hash_of_every_file(closed: Path, content: dict[str, object]) -> None:
-    names = {"01_zookeeper.ipynb", "journal.jsonl", "report.html"}
+    sealed = f"sealed/{files.digest(closed / '01_zookeeper.ipynb')}.json"
+    names = {"01_zookeeper.ipynb", sealed, "journal.jsonl", "report.html"}
     assert content["files"] == {name: sha256((closed / name).read_bytes()) for name in names}
-    assert {path.name for path in closed.iterdir()} == names | {record.RECORD, record.SEAL, PROVENANCE}
+    assert set(files.names(closed)) == names | {record.RECORD, record.SEAL, PROVENANCE}
 
 
 def test_sha256sum_reads_the_seal(closed: Path) -> None:

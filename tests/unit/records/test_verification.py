@@ -191,6 +191,7 @@ def test_copied_record_is_found(alone: Path, name: str) -> None:
 @pytest.mark.parametrize("name", [journal.NAME, RECORD, SEAL, REPORT])
 def test_renamed_record_is_recognised_by_any_file(alone: Path, name: str) -> None:
     moved = alone.rename(alone.parent / "elsewhere")
+    shutil.rmtree(moved / "sealed")
     for path in moved.iterdir():
         if path.name != name:
             path.unlink()
@@ -203,6 +204,7 @@ def test_record_is_verified_from_inside(alone: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_record_that_lost_everything_but_its_name_is_found(alone: Path) -> None:
+    shutil.rmtree(alone / "sealed")
     for path in alone.iterdir():
         path.unlink()
     assert alone in record.all_of(alone.parent)
@@ -379,14 +381,14 @@ def scratch(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 @settings(max_examples=100, deadline=None)
 @given(made=st.lists(changes(), min_size=1, max_size=3), sealed=st.booleans())
 def test_no_change_is_taken_for_the_original(originals: Path, scratch: Path, made: list[Change], sealed: bool) -> None:
-    original = {path.name: path.read_bytes() for path in (originals / NAME).iterdir()}
+    original = {name: (originals / NAME / name).read_bytes() for name in files.names(originals / NAME)}
     held = dict(original)
     for change in made:
         change(held)
     if sealed and RECORD in held:
         held[SEAL] = f"{sha256(held[RECORD])}  {RECORD}\n".encode()
-    for path in scratch.iterdir():
-        path.unlink()
+    shutil.rmtree(scratch)
+    (scratch / "sealed").mkdir(parents=True)
     for name, content in held.items():
         (scratch / name).write_bytes(content)
     result = verify(scratch)

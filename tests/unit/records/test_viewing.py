@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import io
 import json
+import shutil
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -12,9 +13,12 @@ from typing import Any
 
 import nbformat
 import pytest
+from click.testing import CliRunner
 
+from runbook.cli import main
+from runbook.errors import RecordError
 from runbook.fleet import transfer
-from runbook.records import closing, crate, files, notebook_files, viewing
+from runbook.records import attempts, closing, crate, files, notebook_files, viewing
 from runbook.records.record import RECORD
 from runbook.records.verification import verify
 from tests.support.samples.records import begin, small
@@ -155,3 +159,54 @@ def test_viewed_record_is_resumed_and_gets_its_bytes_back(tmp_path: Path, form: 
     assert other.read_bytes() == payload(f"{form}.written")
     result = verify(directory)
     assert (result.verdict, result.notes) == ("intact", [])
+
+
+@pytest.fixture
+def resumed(tmp_path: Path) -> Path:
+    """A record with the notebook of each of its two attempts."""
+    directory = begin(tmp_path)
+    run(directory, "failed")
+    put(directory / NOTEBOOK, payload("sealed.saved"))
+    closing.close(directory)
+    closing.reopen(directory, INPUTS)
+    attempts.move(directory, NOTEBOOK, 1)
+    run(directory, "ok", outcome="changed")
+    put(directory / NOTEBOOK, payload("format-7.saved"))
+    closing.close(directory)
+    return directory
+
+
+def read_files(directory: Path) -> dict[str, bytes]:
+    return {name: (directory / name).read_bytes() for name in files.names(directory)}
+
+
+@pytest.mark.parametrize("name", [NOTEBOOK, f"attempts/1/{NOTEBOOK}"])
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_overwritten_notebook_is_reported_and_made_again(resumed: Path, name: str, is_removed: bool) -> None:
+    before = read_files(resumed)
+    put(resumed / name, nbformat.writes(nbformat.v4.new_notebook()).encode())
+    if is_removed:
+        (resumed / name).unlink()
+    verified = CliRunner().invoke(main, ["record", "verify", str(resumed)])
+    assert verified.exit_code == 1
+    assert f"its sealed bytes are intact; run: runbook record restore-notebooks {resumed}" in verified.output
+    restored = CliRunner().invoke(main, ["record", "restore-notebooks", str(resumed)])
+    assert restored.output == f"{resumed / name}: restored\n"
+    assert read_files(resumed) == before
+    assert (resumed / name).stat().st_mode & 0o222 == 0
+    assert verify(resumed).verdict == "intact"
+
+
+@pytest.mark.parametrize("pattern", ["sealed/*", "report.html"])
+def test_nothing_is_restored_in_a_record_with_another_modification(resumed: Path, pattern: str) -> None:
+    for path in (resumed / NOTEBOOK, *resumed.glob(pattern)):
+        put(path, b"{}")
+    before = read_files(resumed)
+    with pytest.raises(RecordError, match="no sealed copy can restore this"):
+        closing.restore_notebooks(resumed)
+    assert read_files(resumed) == before
+
+
+def test_removed_sealed_bytes_are_a_modification(resumed: Path) -> None:
+    shutil.rmtree(resumed / "sealed")
+    assert {fault.message for fault in verify(resumed).faults} == {"removed"}

@@ -93,7 +93,11 @@ def test_apply_leaves_an_intact_record(applied: Rollout) -> None:
     counts = {"outcome": "changed", "changed": 1, "ok": 1, "failed": 0, "checks": 1}
     assert counts.items() <= applied.content.items()
     files = {"00_changes.ipynb", "01_prints_a_secret.ipynb", "journal.jsonl", "record.json", "record.sha256"}
-    assert {path.name for path in applied.directory.iterdir()} == files | {"report.html", "record.intoto.json"}
+    assert {path.name for path in applied.directory.iterdir()} == files | {
+        "report.html",
+        "record.intoto.json",
+        "sealed",
+    }
     verified = verify(applied.directory)
     assert (verified.verdict, len(verified.signatures)) == ("intact", 1)
     assert applied.content["notes"] == []
@@ -116,7 +120,7 @@ def test_executed_notebook_begins_with_its_outcome(applied: Rollout, verified: R
 
 def test_printed_secrets_are_masked_in_every_file(applied: Rollout) -> None:
     assert "***" in str(applied.executed("prints_a_secret").cells)
-    for path in applied.directory.iterdir():
+    for path in applied.directory.rglob("*.*"):
         assert "a-secret-for-a-cell" not in path.read_text(), path
 
 
