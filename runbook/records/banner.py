@@ -13,7 +13,7 @@ from markupsafe import Markup
 
 from runbook._util.stdio import VISIBLE
 from runbook.outcomes import Outcome
-from runbook.records.briefing import approvals, changes
+from runbook.records.briefing import approvals, changes, past
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage
 from runbook.records.drafts import BANNER_TAG as TAG
@@ -36,7 +36,7 @@ def build_cell(
 ) -> dict[str, Any]:
     """Return the Markdown cell with a run's outcome, operator, changes and failures. `options`: those of its scope."""
     chapter_only = replace(history, chapters=[replace(chapter, superseded=False, unsettled=[])])
-    shown = ShownRecord(directory, chapter_only, in_report=True)
+    shown = ShownRecord(directory, history, in_report=True, only=chapter)
     coverage = Coverage.of_chapters([chapter], options)
     remarks = [*chapter.failures(history.hosts), *chapter_only.unknown, *coverage.left_out()]
     if options:
@@ -47,13 +47,25 @@ def build_cell(
         Markup('<div class="alert alert-{}">{}</div>').format(
             alert, Markup("<br>").join([heading, *_describe_run(history, chapter)])
         ),
-        _format_lines([*_shorten_new_texts(changes.list_all(shown)), *approvals.lines(shown), *map(Line, remarks)]),
+        _format_lines([*_list_effect(shown, chapter), *map(Line, remarks)]),
         _link_other_runs(history, chapter),
     ]
     html = str(Markup('<div class="{}">{}</div>').format(LITERAL, Markup().join(parts)))
     # An empty line would end the HTML, and JupyterLab cuts out what stands between dollar signs before it reads it.
     source = html.translate(VISIBLE).replace("\n", "&#10;").replace("$", "&#36;").replace("\\", "&#92;")
     return {"cell_type": "markdown", "id": TAG, "metadata": {"tags": [TAG]}, "source": source}
+
+
+def _list_effect(shown: ShownRecord, chapter: ChapterHistory) -> Iterator[Line]:
+    """Yield what a run has changed and the operator's own commands, then its approvals and what has left no effect."""
+    yield from _shorten_new_texts(changes.list_all(shown))
+    hosts_by_command: dict[str, list[str]] = {}
+    for command in (command for section in chapter.sections for command in section.own_commands):
+        hosts_by_command.setdefault(f"{command.command_line} ({command.verdict})", []).append(command.host)
+    for text, hosts in hosts_by_command.items():
+        yield Line(f"own command on {shown.hosts(hosts)}: {text}")
+    yield from approvals.lines(shown)
+    yield from _shorten_new_texts(past.lines(shown))
 
 
 def _is_partial(chapter: ChapterHistory) -> bool:

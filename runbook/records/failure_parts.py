@@ -9,6 +9,7 @@ from runbook.errors import RunbookError
 from runbook.findings import Finding, Findings
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
+from runbook.records.undone import ROLLBACK
 from runbook.remote.modes import Status
 from runbook.site import Site
 from runbook.site.suspects import suspects
@@ -63,7 +64,7 @@ def _find_suspected_parameters(error: RunbookError, site: Site, sections: Sequen
     apps = {word for step in failed for word in step["step"].split() if word.startswith("/")}
     changed = [step for section in sections for step in section.steps if step["status"] == Status.CHANGED]
     steps = [step for step in (*changed, *failed) if step["host"] in hosts]
-    diffs = [step.get("attempted", step["diff"]) for step in steps if not step["step"].startswith("rollback of ")]
+    diffs = [step.get("attempted", step["diff"]) for step in steps if not step["step"].startswith(ROLLBACK)]
     texts = [evidence(step.get("output", "")) or step["summary"] for step in failed]
     texts += [evidence(log) for _, log in logs]
     candidates = suspects(site, hosts | apps, filter(None, diffs), "\n".join(dict.fromkeys(texts)))

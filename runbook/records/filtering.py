@@ -16,6 +16,8 @@ from runbook.outcomes import Outcome
 from runbook.records.grouping import kind_of
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
+from runbook.remote.executions.execution import OWN_READING
+from runbook.remote.modes import Status
 
 CLUSTER = "all"
 
@@ -27,7 +29,9 @@ class Filtering:
     """The attributes of one report. `hosts` are all hosts and services with steps, in order."""
 
     def __init__(self, history: History) -> None:
-        names = (step["host"] for section in history.sections for step in section.steps)
+        self._history = history
+        events = (event for section in history.sections for event in (*section.steps, *_list_commands(section)))
+        names = (name for event in events for name in self._list_places(event))
         self.hosts = outcomes.in_order(names, history.hosts)
         self._positions = {host: str(position) for position, host in enumerate(self.hosts)}
         self._mode = history.mode
@@ -57,18 +61,32 @@ class Filtering:
 
     def _collect_section_positions(self, section: SectionHistory) -> Reach:
         return _add_cluster_fallback(
-            self._collect_positions(chain(section.steps, section.checks, section.gates)), section.outcome
+            self._collect_positions(chain(section.steps, _list_commands(section), section.checks, section.gates)),
+            section.outcome,
         )
 
     def _collect_positions(self, events: Iterable[Entry]) -> Reach:
         """Return the positions of the hosts that have any of these events, a change, and a failure."""
         reach = _create_empty_reach()
         for event in events:
-            place = self._positions[event["host"]] if event["event"] == "step" else CLUSTER
-            reach["all"][place] = None
+            places = dict.fromkeys(map(self.position, self._list_places(event))) or {CLUSTER: None}
+            reach["all"].update(places)
             if kind := kind_of(event, self._mode):
-                reach[kind][place] = None
+                reach[kind].update(places)
         return reach
+
+    def _list_places(self, event: Entry) -> list[str]:
+        """Return the host or service of a step, and the machines that it concerns; none for a check or a gate."""
+        return [event["host"], *self._history.machines_of(event)] if event["event"] == "step" else []
+
+
+def _list_commands(section: SectionHistory) -> list[Entry]:
+    """Return the scripts outside steps, such as the operator's own, as steps on their hosts."""
+    return [
+        {"event": "step", "host": script.host, "step": script.step}
+        | {"status": Status.OK if script.step == OWN_READING else Status.CHANGED}
+        for script in section.executions.unclaimed
+    ]
 
 
 def _create_empty_reach() -> Reach:

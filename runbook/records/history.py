@@ -18,6 +18,7 @@ from runbook.records.journal import Entry
 from runbook.records.machines import Machines
 from runbook.records.planned_changes import count_changes
 from runbook.records.section_history import SectionHistory, expected_gates, last_runs
+from runbook.records.undone import find_undone
 from runbook.remote.modes import Mode, Status, Verdict
 
 __all__ = ["Attempt", "ChapterHistory", "History", "SectionHistory", "expected_gates", "last_runs"]
@@ -175,6 +176,7 @@ class Attempt:
     commit: str | None
     dirty: bool | None
     accepted: Sequence[str] = ()
+    reason: str = ""
 
 
 @dataclass
@@ -248,6 +250,14 @@ class History:
         return "; ".join(self.reasons)
 
     @property
+    def has_several_reasons(self) -> bool:
+        """Whether no single reason covers all changes: several were given, or one only for some runs by hand."""
+        if len(self.reasons) != 1:
+            return bool(self.reasons)
+        without = (run for run in self.chapters if run.run and not run.started.get("reason"))
+        return not self.attempts[0].reason and any(run.has_changed for run in without)
+
+    @property
     def options(self) -> Mapping[str, Any]:
         """The options of the command (`RolloutRequest.recorded`); empty for chapters that were opened by hand."""
         return self.inputs.get("options") or {}
@@ -276,6 +286,12 @@ class History:
     def sections(self) -> list[SectionHistory]:
         """Every run of every section, chapter by chapter."""
         return [section for chapter in self.chapters for section in chapter.sections]
+
+    @property
+    def current_sections(self) -> list[SectionHistory]:
+        """The `sections` without those of a plan that a later run has carried out or repeated."""
+        counted = {id(section) for chapter in self.last_runs for section in chapter.counted}
+        return [section for section in self.sections if section.mode is not Mode.PLAN or id(section) in counted]
 
     @property
     def outcome(self) -> Outcome:
@@ -384,7 +400,8 @@ class History:
 
         If a section was run again, only its last run counts, plus the changes made by its earlier runs. Since format
         5, a plan counts each change once, and apart from those that it cannot know (`count_changes`). Since format 8,
-        the checks of each run of a chapter that changed something count too.
+        the checks of each run of a chapter that changed something count too. Since format 9, a change that was rolled
+        back counts as that, and neither it nor its rollback as `changed`.
         """
         sections: list[SectionHistory] = []
         redone: list[SectionHistory] = []
@@ -402,6 +419,9 @@ class History:
         checks = Counter(outcomes.verdict(check) for section in checked for check in section.checks)
         rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}
         rare["unknown"] = sum(len(section.unknown) for section in sections)
+        if self.format >= 9 and (undone := find_undone(self.sections)):
+            rare["rolled_back"] = len({id(step) for step, _ in undone if step["status"] == Status.CHANGED})
+            steps[Status.CHANGED] -= rare["rolled_back"] + len(undone)
         differing = {"would_change": steps[Status.WOULD_CHANGE]}
         if self.format >= 5 and self.mode is Mode.PLAN:
             planned = count_changes(step for section in sections for step in section.steps)
@@ -531,8 +551,9 @@ class History:
     def _begin_attempt(self, number: int, entry: Entry) -> None:
         """Append an attempt, and store the reason, the parameter source and the choices in its first entry."""
         who = (entry["operator"], entry["commit"], entry["dirty"])
-        self.attempts.append(Attempt(number, entry["time"], *who, entry.get("accepted", ())))
-        self._add_reason(entry.get("reason") or (entry.get("options") or {}).get("reason"))
+        reason = entry.get("reason") or (entry.get("options") or {}).get("reason") or ""
+        self.attempts.append(Attempt(number, entry["time"], *who, entry.get("accepted", ()), reason))
+        self._add_reason(reason)
         self._machines = None
         if "parameter_source" in entry:
             self.parameter_sources[number] = entry["parameter_source"]

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from dataclasses import asdict, dataclass, field
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
 from runbook.records.briefing.approvals import approval_of
+from runbook.records.effect import Fate, Motive, NetEffect
 from runbook.records.history import UNKNOWN, Attempt, ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.remote.executions.execution import MAIN, OWN_COMMAND, OWN_READING, Execution, ExecutionStage
+from runbook.remote.executions.execution import OWN_READING, ExecutionStage
 from runbook.remote.modes import Status
 from runbook.views.lines import Line
+from runbook.views.values import changed_rows
 
 
 @dataclass(frozen=True)
 class HostChange:
-    """A change that was made or may have been made. `hosts` are machines, or else the service."""
+    """A change that was made or may have been made. `hosts` are machines, or else the service.
+
+    `values` are the rows of its diff, such as `former → new`. `fate` is what its record did with it afterwards.
+    """
 
     time: str
     section: str
@@ -25,6 +30,9 @@ class HostChange:
     step: str
     status: str
     summary: str
+    values: tuple[str, ...] = ()
+    fate: str = Fate.STANDS
+    reason: str = ""
 
 
 @dataclass
@@ -50,7 +58,8 @@ class ChangingRun:
         """Yield the lines with the attempt's operator, reason, parameters and approvals, then one for each change."""
         attempt = f", attempt {self.attempt}" if self.attempt > 1 else ""
         yield Line(f"{self.record}{attempt}: by {self.operator}", style="bold", literal=True)
-        if self.reason:
+        reasons = {change.reason for change in self.changes}
+        if len(reasons) == 1 and self.reason:
             yield Line(f"reason: {self.reason}", 1)
         yield Line(f"parameters: {self.parameters}", 1)
         if self.plan:
@@ -61,7 +70,16 @@ class ChangingRun:
             moment = f"{datetime.fromisoformat(change.time):%Y-%m-%d %H:%M:%S}"
             status = "" if change.status == Status.CHANGED else change.status
             parts = filter(None, [", ".join(change.hosts), change.step, status, change.summary.partition("\n")[0]])
-            yield Line(f"{moment} {': '.join(parts)}", 1)
+            fate = "" if change.fate == Fate.STANDS else f" ({change.fate})"
+            yield Line(f"{moment} {': '.join(parts)}{fate}", 1)
+            if len(reasons) > 1 and change.reason:
+                yield Line(f"reason: {change.reason}", 2)
+            yield from (Line(row, 2, literal=True) for row in _select_former_values(change.values))
+
+
+def _select_former_values(rows: Sequence[str]) -> Sequence[str]:
+    """Return the rows of a diff, but none of a new text: it has no former values, and `record show` has it whole."""
+    return () if all(row.startswith("+") for row in rows) else rows
 
 
 @dataclass(frozen=True)
@@ -75,22 +93,26 @@ class ChangeFilter:
     def runs(self, history: History) -> list[ChangingRun]:
         """Return the attempts of a record that have changes which pass this filter, with those changes."""
         runs = []
+        fates = {id(edit.step): edit.fate for edit in NetEffect.of(history).edits}
         for attempt in history.attempts:
             run = _build_empty_run(history, attempt)
             for chapter in history.chapters:
-                self._add_chapter_changes(run, history, chapter)
+                self._add_chapter_changes(run, history, chapter, fates)
             run.changes.sort(key=lambda change: change.time)
+            run.reason = "; ".join(dict.fromkeys(filter(None, (change.reason for change in run.changes)))) or None
             if run.changes:
                 runs.append(run)
         return runs
 
-    def _add_chapter_changes(self, run: ChangingRun, history: History, chapter: ChapterHistory) -> None:
+    def _add_chapter_changes(
+        self, run: ChangingRun, history: History, chapter: ChapterHistory, fates: Mapping[int, Fate]
+    ) -> None:
         """Add a chapter's changes that pass this filter to `run` and, if there are any, the approvals for its hosts."""
         sections = [section for section in chapter.sections if section.attempt == run.attempt]
         changes = [
-            change
+            replace(change, reason=Motive.of(history, chapter, section).reason)
             for section in sections
-            for change in _list_section_changes(history, section)
+            for change in _list_section_changes(history, section, fates)
             if self._is_selected(change)
         ]
         if not changes:
@@ -120,25 +142,19 @@ def _build_empty_run(history: History, attempt: Attempt) -> ChangingRun:
         parameters=history.describe_parameters(attempt.number),
         parameter_source=history.parameter_sources.get(attempt.number),
         plan=(history.inputs.get("plan") or {}).get("record"),
-        reason=history.reason or None,
     )
 
 
-def _format_command_line(execution: Execution) -> str:
-    """Return a script on one line: all of an operator's own command, or only the main lines of any other."""
-    if execution.step != OWN_COMMAND:
-        return "; ".join(execution.main_lines)
-    return "; ".join(execution.text.rpartition(MAIN)[2].strip().splitlines())
-
-
-def _list_section_changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
+def _list_section_changes(history: History, section: SectionHistory, fates: Mapping[int, Fate]) -> Iterator[HostChange]:
     """Yield a section's changes, including those that failed midway or have no result, and scripts outside steps."""
     for step in section.steps:
         has_failed = step["status"] in (Status.FAILED, Status.UNREACHABLE)
         was_begun = bool(step.get("attempted") or section.executions_of(step, [step["host"]]))
         if step["status"] == Status.CHANGED or (has_failed and was_begun):
             hosts = tuple(history.machines_of(step) or [step["host"]])
-            yield HostChange(step["time"], section.number, hosts, step["step"], step["status"], step.get("summary", ""))
+            texts = (step["step"], step["status"], step.get("summary", ""))
+            values = tuple(changed_rows(step.get("diff", "")))
+            yield HostChange(step["time"], section.number, hosts, *texts, values, fates.get(id(step), Fate.STANDS))
     unfinished = section.unknown
     for host, label in unfinished:
         hosts = tuple(history.machines_of({"host": host, "step": label}) or [host])
@@ -146,7 +162,7 @@ def _list_section_changes(history: History, section: SectionHistory) -> Iterator
     for execution in section.executions.unclaimed:
         is_on_host = execution.host in history.hosts and execution.stage in (ExecutionStage.SENT, ExecutionStage.ENDED)
         if is_on_host and execution.step != OWN_READING and (execution.host, execution.step) not in unfinished:
-            summary = _format_command_line(execution)
+            summary = execution.command_line
             yield HostChange(
                 execution.time, section.number, (execution.host,), execution.step, execution.verdict, summary
             )

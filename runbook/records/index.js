@@ -3,7 +3,7 @@ const table = document.querySelector("#records"), body = table.tBodies[0], filte
 const records = JSON.parse(document.querySelector("#rows").textContent).reverse(); // the table has the newest first
 const lines = [...body.rows].map((row, position) => {
   const record = records[position];
-  return { row, record, text: [record.record, record.operator, record.reason, ...record.chapters, ...record.hosts].join(" ").toLowerCase() };
+  return { row, record, text: [record.record, record.operator, record.reason, ...record.chapters, ...record.subjects, ...record.places].join(" ").toLowerCase() };
 });
 
 const choose = () => {
@@ -20,7 +20,8 @@ const choose = () => {
 filter.hidden = false;
 filter.addEventListener("input", choose);
 filter.addEventListener("submit", (event) => event.preventDefault());
-choose(); // a browser that goes back restores the choice
+choose();
+addEventListener("pageshow", choose); // a browser that goes back restores the choice only then
 
 const value = (row, column) => {
   const cell = row.cells[column], text = cell.dataset.value ?? cell.textContent.trim();

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import msgspec
 
 from runbook._util.decoding import from_json
+from runbook._util.wording import first
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
 from runbook.records import files, listing
@@ -27,7 +28,7 @@ from runbook.records.listing import RecordRow
 INDEX = "index.html"
 BARS = 60
 """The number of records in the chart of a site."""
-ROW_VERSION = 2
+ROW_VERSION = 3
 """Raise this when a row gets a field or another meaning, so that the rows of an older page are not reused."""
 DATA = re.compile(rb'<script type="application/json" id="rows" data-version="%d">(.*?)</script>' % ROW_VERSION, re.S)
 
@@ -73,6 +74,7 @@ def render(closed: Sequence[RecordRow]) -> str:
     return templates.render(
         "index",
         rows=[(row, _compute_duration(row)) for row in reversed(closed)],
+        first=first,
         sites=sites,
         modes=sorted({row.mode for row in closed}),
         outcomes=sorted({row.outcome_text for row in closed}),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -32,6 +32,8 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     of `record.json`. `limited` is set if the outcome covers only some chapters, sections or hosts (since format 4).
     `verified` is set if a chapter ran in `verify` mode, so that `drift` counts; an operation is no such chapter.
     `findings` is set if only an operation gave the outcome `drift`. `reason` is why the operator started the run.
+    `subjects` are the steps that changed, differed or failed, and the operator's commands. `places` are the names and
+    addresses of their hosts, and the titles of their chapters. `session` is the title of a page's session.
     """
 
     record: str
@@ -55,11 +57,14 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     verified: bool = False
     findings: bool = False
     reason: str = ""
+    subjects: tuple[str, ...] = ()
+    places: tuple[str, ...] = ()
+    session: str = ""
 
     @property
     def ran(self) -> str:
         """The numbers of the chapters that ran, and the names of the operations."""
-        return ",".join(dict.fromkeys(self.chapters))
+        return self.session or ",".join(dict.fromkeys(self.chapters))
 
     @property
     def outcome_text(self) -> str:
@@ -74,17 +79,29 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
 class _ListedStep(msgspec.Struct):
     host: str
     status: str
+    step: str
     machines: list[str] = []
+
+
+class _ListedCommand(msgspec.Struct):
+    host: str
+    command: str
+
+
+class _ListedHost(msgspec.Struct):
+    address: str
 
 
 class _ListedSection(msgspec.Struct):
     outcome: str
     steps: list[_ListedStep]
+    commands: list[_ListedCommand] = []  # since format 9
 
 
 class _ListedChapter(msgspec.Struct):
     number: str
     sections: list[_ListedSection]
+    title: str = ""
     mode: str = ""  # since format 8, like `superseded`
     superseded: bool = False
 
@@ -106,6 +123,7 @@ class _ListedRecord(msgspec.Struct):
     changed: int
     failed: int
     checks: int
+    hosts: dict[str, _ListedHost]
     chapters: list[_ListedChapter]
     scope: _ListedScope = msgspec.field(default_factory=_ListedScope)
     interrupted: bool = False
@@ -158,6 +176,9 @@ def _build_row(name: str, content: _ListedRecord, closed: bool, seal: str) -> Re
     has_operation = any(not is_chapter_number(chapter.number) for chapter in content.chapters)
     # A `verify` that died before its first chapter must not vanish from the chart.
     is_empty_verify = content.mode == Mode.VERIFY and not (content.chapters or content.scope.operation)
+    touched = list(_list_touched(content))
+    names = [name for _, hosts, _ in touched for name in hosts]
+    addresses = [content.hosts[name].address for name in names if name in content.hosts]
     return RecordRow(
         record=name,
         site=content.site,
@@ -171,7 +192,7 @@ def _build_row(name: str, content: _ListedRecord, closed: bool, seal: str) -> Re
         checks=content.checks,
         drift=drift,
         chapters=tuple(chapter.number for chapter in content.chapters),
-        hosts=tuple(dict.fromkeys(name for step in steps for name in (step.host, *step.machines))),
+        hosts=tuple(dict.fromkeys([*(name for step in steps for name in (step.host, *step.machines)), *names])),
         closed=closed,
         seal=seal,
         limited=not (content.scope.whole or content.scope.operation),
@@ -179,7 +200,20 @@ def _build_row(name: str, content: _ListedRecord, closed: bool, seal: str) -> Re
         verified=bool(verified) or is_empty_verify,
         findings=closed and content.outcome == Outcome.DRIFT and has_operation and not drift,
         reason=content.reason or "",
+        subjects=tuple(dict.fromkeys(subject for _, _, subject in touched)),
+        places=tuple(dict.fromkeys([*names, *addresses, *(title for title, _, _ in touched)])),
+        session=next((chapter.title for chapter in content.chapters if "." in chapter.number), ""),
     )
+
+
+def _list_touched(content: _ListedRecord) -> Iterator[tuple[str, Sequence[str], str]]:
+    """Yield the chapter's title, the hosts and the label of each step that was not ok, and of each own command."""
+    for chapter in content.chapters:
+        for section in chapter.sections:
+            for step in section.steps:
+                if step.status not in (Status.OK, Status.SKIPPED):
+                    yield chapter.title, (step.host, *step.machines), step.step
+            yield from ((chapter.title, (command.host,), command.command) for command in section.commands)
 
 
 def _counts_drift(number: str, mode: str, superseded: bool) -> bool:

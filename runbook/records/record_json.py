@@ -10,7 +10,7 @@ from runbook._util.hashing import sha256
 from runbook.outcomes import verdict
 from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage
-from runbook.records.history import NO_END, UNKNOWN, ChapterHistory, History, SectionHistory, expected_gates
+from runbook.records.history import NO_END, UNKNOWN, Attempt, ChapterHistory, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
 from runbook.records.section_history import list_active_checks
 from runbook.remote.modes import Verdict
@@ -52,7 +52,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "dirty": opened["dirty"],
         **({"parameter_source": source} if (source := history.parameter_sources.get(len(history.attempts))) else {}),
         **({"sources": sources} if sources else {}),
-        **({"attempts": [asdict(attempt) for attempt in history.attempts]} if resumed else {}),
+        **({"attempts": [_describe_attempt(attempt) for attempt in history.attempts]} if resumed else {}),
         "started": history.started,
         "finished": history.finished,
         "hosts": {
@@ -78,10 +78,15 @@ def seal(data: bytes) -> bytes:
 
 def _build_format_4_fields(history: History) -> dict[str, Any]:
     """Return the scope and, where the record has them, its plan, retried record, expected gates and tests."""
-    expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(history.sections)]
+    sections = history.current_sections if history.format >= 9 else history.sections
+    expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(sections)]
     optional = {"plan": history.inputs["plan"], "retried": history.inputs["retried"], "expected_gates": expected}
     optional["active_checks"] = list_active_checks(history.sections)  # no record before format 8 has any
     return {"scope": Coverage.of(history).row(), **{name: value for name, value in optional.items() if value}}
+
+
+def _describe_attempt(attempt: Attempt) -> dict[str, Any]:
+    return {name: value for name, value in asdict(attempt).items() if name != "reason"}
 
 
 def _describe_run(chapter: ChapterHistory, history: History, hashes: Mapping[str, str]) -> dict[str, Any]:
@@ -112,14 +117,16 @@ def _describe_chapter(chapter: ChapterHistory, history: History, hashes: Mapping
         "seconds": chapter.seconds,
         **({"not_run": chapter.not_run} if form >= 4 and chapter.not_run is not None else {}),
         "sections": [
-            {**({"attempt": section.attempt} if resumed else {}), **_describe_section(section, words)}
+            {**({"attempt": section.attempt} if resumed else {}), **_describe_section(section, form)}
             for section in chapter.sections
         ],
     }
 
 
-def _describe_section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any]:
-    """Return a section's entry in `record.json`. `words`: the wording of the record's format."""
+def _describe_section(section: SectionHistory, form: int) -> dict[str, Any]:
+    """Return a section's entry in `record.json`, with the fields and the wording of the format `form`."""
+    words = WORDS.get(form, {})
+    commands = [{"host": command.host, "command": command.command_line} for command in section.own_commands]
     unknown = [{"host": host, "step": label, "status": UNKNOWN} for host, label in section.unknown]
     return {
         "number": section.number,
@@ -134,6 +141,7 @@ def _describe_section(section: SectionHistory, words: Mapping[str, str]) -> dict
         "checks": [_describe_check(check, words) for check in section.checks],
         "gates": [{name: gate[name] for name in GATE if name in gate} for gate in section.gates],
         **({"unknown": unknown} if unknown else {}),
+        **({"commands": commands} if commands and form >= 9 else {}),
     }
 
 

@@ -15,7 +15,8 @@ const choose = () => {
 filter.hidden = false;
 filter.addEventListener("input", choose);
 filter.addEventListener("submit", (event) => event.preventDefault());
-choose(); // a browser that goes back restores the choice
+choose();
+addEventListener("pageshow", choose); // a browser that goes back restores the choice only then
 
 const fit = (frame) => {
   const page = frame.contentDocument && frame.contentDocument.documentElement;

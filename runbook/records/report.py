@@ -57,7 +57,7 @@ def render(directory: Path, history: History) -> str:
         chapters=[(chapter, outputs_of(directory, chapter)) for chapter in history.chapters],
         gates=list(chain.from_iterable(section.gates for section in history.sections)),
         coverage=Coverage.of(history),
-        expected=expected_approvals(history.sections),
+        expected=expected_approvals(history.current_sections),
         cost=lambda gate: CostText(rest="see the table").text(GateCost.recorded(gate)),
         may_ask_again=may_ask_again,
         further_gates=FURTHER_GATES,

@@ -10,7 +10,7 @@ from runbook._util.wording import plural
 from runbook.outcomes import Outcome
 from runbook.records.grouping import result_of
 from runbook.records.journal import Entry
-from runbook.remote.executions.execution import Execution, ExecutionLog
+from runbook.remote.executions.execution import OWN_COMMAND, Execution, ExecutionLog, ExecutionStage
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Status, Verdict, WriteState
 
 
@@ -99,6 +99,12 @@ class SectionHistory:
     def has_changed(self) -> bool:
         """Whether one of its steps has changed something."""
         return any(step["status"] == Status.CHANGED for step in self.steps)
+
+    @property
+    def own_commands(self) -> list[Execution]:
+        """The commands of the operator that were sent to a host, and may have changed it."""
+        sent = (ExecutionStage.SENT, ExecutionStage.ENDED)
+        return [item for item in self.executions.all if item.step == OWN_COMMAND and item.stage in sent]
 
     @property
     def completed(self) -> bool:

@@ -78,7 +78,7 @@ class Summary:
         failures = [line for run in self.earlier for line in run.describe_replaced_failures(())]
         commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
         tests = describe_active_checks([*self.earlier, *self.chapter.sections])
-        return [*failures, *self.limits(), *commands, *tests, *map(str, expected_approvals(self.chapter.sections))]
+        return [*failures, *self.limits(), *commands, *tests, *map(str, expected_approvals(self.chapter.counted))]
 
     def __rich__(self) -> Table:
         """Return the table of sections for a terminal, coloured by outcome, with `remarks` below it."""

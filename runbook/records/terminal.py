@@ -134,8 +134,8 @@ def heading(history: History) -> Iterator[Text]:
     if opened["commit"]:
         software += f" (commit {opened['commit'][:12]})"
     yield Text(f"by {opened['operator']}{software}, from {history.started} to {history.finished}", "dim")
-    if history.reason:
-        yield Text(f"reason: {history.reason}")
+    if history.reason and not history.has_several_reasons:
+        yield _hang_text(f"reason: {history.reason}")
     if history.parameter_sources:
         yield Text(f"parameters: {history.describe_parameters(len(history.attempts))}", "dim")
     if plan := history.inputs.get("plan"):
@@ -148,7 +148,7 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
     coverage, selection = Coverage.of(history), replace(selection, machines=history.machines_of)
     yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
     for note in dict.fromkeys(history.notes):
-        yield Text(f"note: {note}")
+        yield _hang_text(f"note: {note}")
     if reason := history.stopped or history.interruption:
         yield Text(f"stopped: {reason}", "bold red")
     yield from map(Text, history.standing)
@@ -161,6 +161,8 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
             if chapter.mode is not history.mode:
                 title += f" ({chapter.mode})"
             yield _format_heading(title, chapter.outcome_text, chapter.seconds)
+            if history.has_several_reasons and chapter.started.get("reason"):
+                yield _indent_text(f"reason: {chapter.started['reason']}", 2)
             if chapter.reason:
                 yield _indent_text(chapter.reason, 2)
             yield from shown
@@ -175,7 +177,7 @@ def _format_section(section: SectionHistory, selection: Selection, order: Sequen
     title += f", attempt {section.attempt}" if section.attempt > 1 else ""
     yield Text("  ") + _format_heading(title, section.outcome_text, section.seconds)
     for step, hosts in alike(steps, order):
-        summary = f": {step['summary']}" if step.get("summary") else ""
+        summary = f": {step['summary']}".replace("\n", f"\n{' ' * 8}") if step.get("summary") else ""
         where = (f" ({first(hosts, HOSTS)})", "dim")
         yield Text.assemble("    ", _format_status(step["status"]), f" {step['step']}{summary}", where)
         for kind, line in diff_lines(step.get("diff", "")):
@@ -208,6 +210,11 @@ def _format_heading(title: str, outcome: str, seconds: float | None) -> Text:
 def _format_status(word: str) -> Text:
     mark = MARKS[word]
     return Text(f"{mark.symbol} {word}", mark.tone.style)
+
+
+def _hang_text(text: str) -> Text:
+    """Return a text whose further lines are indented, so that none reads like a line of the record."""
+    return Text("\n  ".join(text.splitlines()))
 
 
 def _indent_text(text: str, width: int) -> Text:

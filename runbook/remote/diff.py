@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
+from typing import NamedTuple
 
 from runbook._util.hashing import sha256
 from runbook.secrets import MASK, mask, mask_message, redact
@@ -68,6 +69,46 @@ def masked_diff(diff: str, masking: Callable[[str], str] = mask_message) -> str:
         return masking(diff)
     signed = "".join(sign + rest for sign, rest in zip(signs, masked, strict=True))
     return mask_message(signed)  # it has a rule for lines with a sign
+
+
+class CombinedDiff(NamedTuple):
+    """Two diffs as one; `diff` is empty if they cancel out. `keeps_earlier`: a line that the first adds remains."""
+
+    diff: str
+    keeps_earlier: bool
+
+
+def combine_diffs(earlier: str, later: str) -> CombinedDiff | None:
+    """Return the diff from before `earlier` to after `later`; None if they concern different values.
+
+    Its line numbers are those of `later`. A masked line never counts as restored: the secret may be another.
+    """
+    heads = [diff.splitlines()[:3] if diff.startswith("--- ") else [] for diff in (earlier, later)]
+    first, second = (
+        [row for row in diff.splitlines()[len(head) :] if not row.startswith(("@@", "\\"))]
+        for diff, head in zip((earlier, later), heads, strict=True)
+    )
+    size = len(first)
+    was_deleted = heads[0][1:2] == ["+++ /dev/null"]
+    returns = was_deleted or bool(_list_names(first, "-") & _list_names(second, "+"))
+    for row in list(second):
+        opposite = {"+": "-", "-": "+"}.get(row[:1], "?") + row[1:]
+        if opposite in first and not (row.startswith("+") and MASK in row):
+            first.remove(opposite)
+            second.remove(row)
+    if len(first) == size and not returns:
+        return None
+    head = [heads[0][0], *heads[1][1:]] if all(heads) else []
+    rows = [*first, *second]
+    if not any(row.startswith(("+", "-")) for row in rows):
+        return CombinedDiff("", keeps_earlier=False)
+    return CombinedDiff("".join(f"{row}\n" for row in (*head, *rows)), any(row.startswith("+") for row in first))
+
+
+def _list_names(rows: Sequence[str], sign: str) -> set[str]:
+    """Return the names of the values that the rows of a diff only remove (`-`), or only add (`+`)."""
+    named = {match.groups() for row in rows if (match := re.match(r"([-+])(.+?)(?:=|: )", row))}
+    return {name for _, name in named} - {name for other, name in named if other != sign}
 
 
 def described(content: bytes | None) -> str:

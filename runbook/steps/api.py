@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -19,6 +19,7 @@ from runbook.errors import (
     ConnectionCut,
     GateRefused,
     RunbookError,
+    ServiceError,
     StepFailed,
     TlsFailed,
     TunnelFailed,
@@ -63,6 +64,10 @@ class ApiStep(ABC, Generic[Client, State]):
     @property
     def machines(self) -> Sequence[str]:
         """The hosts in whose history the change belongs. A change of the cluster as a whole has none."""
+        return ()
+
+    def locate(self, client: Client) -> Sequence[str]:
+        """Ask for further `machines`: those where the subject is now. Called before and after a change."""
         return ()
 
     @abstractmethod
@@ -174,6 +179,7 @@ class _Attempt(Generic[Client, State]):
         self._approval = approval
         self._began = time.monotonic()
         self._change: Change | None = None
+        self._places: list[str] = []
         self._requests = StepRequests(step.service, step.label)
 
     def preview(self) -> None:
@@ -201,11 +207,18 @@ class _Attempt(Generic[Client, State]):
             with _clear_change(step, self._client, self._change, self._approval, exclusive) as change:
                 self._change = change
                 if change:
+                    self._note_places()
+                    until_verified.callback(self._note_places)
                     begin_change(step.service, step.label)
                     until_verified.enter_context(self._approval.making([_describe_change(step, change)]))
                     until_verified.enter_context(self._requests.collecting())
                     applied = step.apply(self._client, change)
             step.verify(self._client, change, applied)
+
+    def _note_places(self) -> None:
+        """Add the hosts where the subject is now. If the service is silent, the step itself reports that."""
+        with suppress(ServiceError):
+            self._places += self._step.locate(self._client)
 
     def record_change(self, status: Status) -> ApplyResult:
         """Record and return the result: the planned change with `status`, or `ok` if there is none."""
@@ -232,9 +245,8 @@ class _Attempt(Generic[Client, State]):
         """Write the step's result to the journal, and return it."""
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
-        result = replace(
-            result, machines=self._step.machines, executions=tuple(self._requests.executions), blamed=blamed
-        )
+        machines = tuple(dict.fromkeys([*self._step.machines, *self._places]))
+        result = replace(result, machines=machines, executions=tuple(self._requests.executions), blamed=blamed)
         if self._mode is Mode.PLAN and self._change:
             result = replace(
                 result, files=_build_version_marks(self._step, self._change), lacks_room=self._change.lacks_room

@@ -14,7 +14,9 @@ from playwright.sync_api import Browser, Page, expect
 from runbook.records import closing
 from runbook.records import index as listed
 from runbook.records.verification import verify
-from tests.support.samples.records import full
+from runbook.remote.executions.execution import OWN_COMMAND
+from runbook.remote.modes import Mode
+from tests.support.samples.records import begin, chapter, full, section, step, write
 
 pytestmark = pytest.mark.browser
 
@@ -130,6 +132,56 @@ def test_index_is_filtered_sorted_and_loads_nothing(index: Page) -> None:
     assert index.locator(".bars a").get_attribute("title").endswith("12 differences, drift, limited scope")
     assert index.evaluate("document.documentElement.scrollWidth - innerWidth") <= 0
     assert failures == [address]
+
+
+@pytest.fixture
+def two_records(tmp_path: Path) -> Path:
+    """The index of a record that changed a file on node1, and of one with an app on node2 and a command on node1."""
+    script = {"host": "node1", "step": OWN_COMMAND, "script": "k", "language": "script"}
+    command = [
+        {"event": "sent", **script, "text": "rm -f /tmp/old"},
+        {"event": "returned", **script, "status": 0, "output": ""},
+    ]
+    of_file = section(
+        "1.1", "Files", "changed", step("node1", "file /etc/zoo.cfg", "changed"), step("node2", "x", "ok")
+    )
+    of_app = section("1.1", "Apps", "changed", step("marathon", "app /shop", "changed") | {"machines": ["node2"]})
+    for number, events in enumerate([of_file, [*of_app, *section("1.2", "Own cell", "ok", *command)]], 1):
+        directory = begin(tmp_path, name=f"2027010{number}T000000Z-practice-000000")
+        write(directory, *chapter("1", f"Service{number}", Mode.APPLY, "changed", *events))
+        closing.close(directory)
+    return tmp_path / "index.html"
+
+
+def test_index_finds_a_run_by_what_it_changed_also_after_going_back(tab: Page, two_records: Path) -> None:
+    tab.emulate_media(media="screen")
+    tab.goto(two_records.as_uri())
+    address = listed.rows(two_records.parent)[1].places[-2]
+    for text, count in (
+        ("node1", 2),
+        ("zoo.cfg", 1),
+        ("/shop", 1),
+        ("service1", 1),
+        ("/tmp/old", 1),
+        (address, 2),
+        ("node2", 1),
+    ):
+        tab.get_by_label("Search").fill(text)
+        expect(tab.locator("output")).to_have_text(f"{count} of 2 records")
+    expect(tab.locator("tbody tr:visible")).to_contain_text("app /shop")
+    tab.locator("tbody tr:visible a").click()
+    tab.wait_for_url("**/report.html")
+    tab.go_back()
+    expect(tab.get_by_label("Search")).to_have_value("node2")
+    expect(tab.locator("output")).to_have_text("1 of 2 records")
+
+
+def test_filter_of_a_host_keeps_its_own_commands_and_its_apps(tab: Page, two_records: Path) -> None:
+    tab.emulate_media(media="screen")
+    tab.goto(max(two_records.parent.glob("*/report.html")).as_uri())
+    for host, title in (("node1", "1.2 Own cell"), ("node2", "1.1 Apps")):
+        tab.get_by_label("Host", exact=True).select_option(host)
+        expect(tab.locator("article h3:visible")).to_contain_text(title)
 
 
 CONTRASTS = """() => {

@@ -17,7 +17,7 @@ from runbook.events import Note, emit_note
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.data import AppTransition, guarded
-from runbook.services.marathon.apps.deployments import CHANGE
+from runbook.services.marathon.apps.deployments import CHANGE, locate_app
 from runbook.services.marathon.apps.diagnose import explain_lock, slaves_of
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.recovery import KILL
@@ -43,6 +43,10 @@ class _BoardStep(ApiStep[Marathon, State]):
     service = "marathon"
 
     site: Site
+
+    def locate(self, client: Marathon) -> Sequence[str]:
+        app = getattr(self, "app", None)  # a rollback concerns a deployment
+        return locate_app(self.site, client, app) if app else ()
 
     def _add_data_gate(self, change: Change, *transitions: AppTransition) -> Change:
         """Return the change, with a gate for any app data at risk. Raises StepFailed like `DataWriters.beside`."""

@@ -12,7 +12,7 @@ from runbook.views.lines import Line
 def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield a line for each way in which gates were approved."""
     by_approval: dict[str, dict[str, None]] = {}
-    for section in record.history.sections:
+    for section in (record.only or record.history).sections:
         for gate in section.gates:
             if gate["answer"] == "approved":
                 by_approval.setdefault(approval_of(gate), {})[gate["name"]] = None

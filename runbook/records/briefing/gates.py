@@ -10,17 +10,19 @@ from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.journal import Entry
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
+from runbook.remote.modes import Mode
 from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield the heading and cost of each approval that applying the plan needs, and a line if more may follow."""
-    approvals = expected_approvals(record.history.sections)
+    approvals = expected_approvals(record.history.current_sections)
     for approval in approvals:
         style = "bold red" if approval.is_outage else "bold yellow"
         yield Line(approval.heading, style=style, link="expected-gates")
         yield from _build_cost_formatter(record).lines(approval.cost)
-    if approvals and record.history.outcome.is_failure:
+    plans = [run for run in record.history.last_runs if run.mode is Mode.PLAN]
+    if approvals and (record.history.stopped or any(run.remaining_outcome.is_failure for run in plans)):
         yield Line("This list of gates is incomplete: a part of the plan failed.", style="yellow")
     elif may_ask_again(approvals):
         yield Line(FURTHER_GATES, style="dim")

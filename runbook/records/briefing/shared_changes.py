@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
+from runbook.records.effect import Edit, Fate, Motive
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.journal import Entry
 from runbook.remote.modes import DIFFERING, Mode, Status
@@ -17,13 +18,19 @@ from runbook.views.values import changed_rows
 
 @dataclass
 class SharedChange:
-    """The `steps` of one section that have the same label and status. `word` is that status, or `drift`."""
+    """The `steps` of one section that have the same label and status. `word` is that status, or `drift`.
+
+    For a change that no longer stands, `word` is its fate. `diffs` has the net diff by host, where that is not the
+    step's own. `motives` are those of a change that was made.
+    """
 
     chapter: ChapterHistory
     section: SectionHistory
     label: str
     word: str
     steps: list[Entry] = field(default_factory=list)
+    diffs: dict[str, str] = field(default_factory=dict)
+    motives: tuple[Motive, ...] = ()
 
     @property
     def hosts(self) -> list[str]:
@@ -37,7 +44,7 @@ class SharedChange:
             return {ChangeText(f"see the gate {where}", ()): self.hosts}
         texts = []
         for step in self.steps:
-            diff = step.get("diff", "") if with_diffs else ""
+            diff: str = self.diffs.get(step["host"], step.get("diff") or "") if with_diffs else ""
             rows = diff.splitlines() if record.verbose else changed_rows(diff)
             texts.append((step["host"], ChangeText(step.get("summary", ""), tuple(rows))))
         if record.verbose:
@@ -46,31 +53,46 @@ class SharedChange:
         return group_hosts(texts, addresses)
 
 
-def shared_changes(record: ShownRecord) -> list[SharedChange]:
-    """Return what was changed or found to differ, in the order of the run."""
+def list_standing_changes(record: ShownRecord) -> list[SharedChange]:
+    """Return what the record has changed in the end, each from the value that it found."""
+    return _share_edits(record.effect.standing)
+
+
+def list_past_changes(record: ShownRecord) -> list[SharedChange]:
+    """Return the changes that were overtaken or taken back."""
+    return _share_edits(edit for edit in record.effect.edits if edit.fate is not Fate.STANDS)
+
+
+def _share_edits(edits: Iterable[Edit]) -> list[SharedChange]:
     changes: dict[tuple[int, str, str], SharedChange] = {}
-    for chapter, section, step in _find_notable_steps(record):
-        word = step["status"]
-        if section.mode is Mode.VERIFY and word == Status.WOULD_CHANGE:
-            word = Outcome.DRIFT
-        change = SharedChange(chapter, section, step["step"], word)
-        changes.setdefault((id(section), change.label, word), change).steps.append(step)
+    for edit in edits:
+        stands = edit.fate is Fate.STANDS
+        word = Status.CHANGED.value if stands else edit.fate.value
+        motives = edit.motives if stands else edit.motives[-1:]
+        new = SharedChange(edit.chapter, edit.section, edit.step["step"], word, motives=motives)
+        change = changes.setdefault((id(edit.section), new.label, word), new)
+        change.steps.append(edit.step)
+        if stands and edit.diff != edit.step.get("diff", ""):
+            change.diffs[edit.step["host"]] = edit.diff
     return list(changes.values())
 
 
-def _find_notable_steps(record: ShownRecord) -> Iterator[tuple[ChapterHistory, SectionHistory, Entry]]:
-    """Yield the changes of all attempts, and the differences that remain.
+def list_differences(record: ShownRecord) -> list[SharedChange]:
+    """Return the differences that remain, in the order of the run.
 
-    A later section of a plan finds a difference again if it needs that change. Only the first listing is yielded.
+    A later section of a plan finds a difference again if it needs that change. Only the first listing is kept.
     """
-    counted = {id(section) for _, section in record.sections}
+    changes: dict[tuple[int, str, str], SharedChange] = {}
     listed: set[tuple[str, ...]] = set()
-    for chapter in record.history.chapters:
-        for section in chapter.sections:
-            for step in section.steps:
-                difference = (step["host"], step["step"], step["status"], step.get("diff") or step.get("summary", ""))
-                if step["status"] == Status.CHANGED:
-                    yield chapter, section, step
-                elif step["status"] in DIFFERING and id(section) in counted and difference not in listed:
-                    listed.add(difference)
-                    yield chapter, section, step
+    for chapter, section in record.sections:
+        for step in section.steps:
+            word = step["status"]
+            difference = (step["host"], step["step"], word, step.get("diff") or step.get("summary", ""))
+            if word not in DIFFERING or difference in listed:
+                continue
+            listed.add(difference)
+            if section.mode is Mode.VERIFY and word == Status.WOULD_CHANGE:
+                word = Outcome.DRIFT
+            change = SharedChange(chapter, section, step["step"], word)
+            changes.setdefault((id(section), change.label, word), change).steps.append(step)
+    return list(changes.values())

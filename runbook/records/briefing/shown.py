@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
 from runbook import outcomes
 from runbook._util.paths import upwards
+from runbook.records.effect import NetEffect
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.records.links import Links
 from runbook.remote.modes import Mode
@@ -24,6 +25,7 @@ _SELECTION = ("chapters", "from", "to", "hosts")
 class ShownRecord:
     """A record, and how to show it: with tables of at most `width` columns and, if `verbose`, with nothing left out.
 
+    `only`: the run of a chapter whose own part is shown, as in its notebook.
     `in_report`: the lines are for `report.html`, which moves with its record. They have placeholders instead of paths.
     """
 
@@ -32,6 +34,18 @@ class ShownRecord:
     width: int = WIDEST
     verbose: bool = False
     in_report: bool = False
+    only: ChapterHistory | None = None
+
+    @cached_property
+    def effect(self) -> NetEffect:
+        effect = NetEffect.of(self.history)
+        return effect.of_chapter(self.only) if self.only else effect
+
+    @property
+    def has_several_motives(self) -> bool:
+        """Whether the heading cannot say who made each change and why, so that the change itself must."""
+        operators = {attempt.operator for attempt in self.history.attempts}
+        return self.only is None and (len(operators) > 1 or self.history.has_several_reasons)
 
     @cached_property
     def links(self) -> Links:
@@ -40,6 +54,8 @@ class ShownRecord:
     @cached_property
     def sections(self) -> list[tuple[ChapterHistory, SectionHistory]]:
         """The runs of sections that count for the outcome, each with its chapter."""
+        if self.only:
+            return [(self.only, section) for section in replace(self.only, unsettled=[]).counted]
         return [(chapter, section) for chapter in self.history.last_runs for section in chapter.counted]
 
     @property

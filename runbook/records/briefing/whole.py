@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from runbook.records import journal
-from runbook.records.briefing import approvals, changes, failures, gaps, gates, next_command, notes, operations
+from runbook.records.briefing import approvals, changes, failures, gaps, gates, next_command, notes, operations, past
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.section_history import describe_active_checks
 from runbook.views.lines import Line, paragraphs
@@ -27,6 +27,7 @@ def _arrange_for_terminal(record: ShownRecord) -> list[Line]:
     return paragraphs(
         notes.unfinished(record),
         _format_main_result(record),
+        past.lines(record),
         gates.lines(record),
         _format_remarks(record),
         failures.lines(record),
@@ -42,6 +43,7 @@ def _arrange_for_report(record: ShownRecord) -> list[Line]:
         operations.conclusion(record),
         gates.lines(record),  # a long plan would push an outage off the screen
         _format_main_result(record),
+        past.lines(record),
         [_format_outcome_line(record), *_format_remarks(record)],
         next_command.lines(record),
     )
@@ -62,7 +64,7 @@ def _format_main_result(record: ShownRecord) -> Iterator[Line]:
         yield from operations.lines(record)
     else:
         yield from changes.lines(record)
-    yield from map(Line, describe_active_checks(record.history.sections))
+    yield from map(Line, describe_active_checks(record.history.current_sections))
 
 
 def _format_remarks(record: ShownRecord) -> list[Line]:

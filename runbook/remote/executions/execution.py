@@ -83,6 +83,13 @@ class Execution:
         return lines if self.language is Language.SQL else lines[:1]
 
     @property
+    def command_line(self) -> str:
+        """The script on one line: all of an operator's own command, or only the main lines of any other."""
+        if self.step != OWN_COMMAND:
+            return "; ".join(self.main_lines)
+        return "; ".join(self.text.rpartition(MAIN)[2].strip().splitlines())
+
+    @property
     def verdict(self) -> str:
         """How it has ended, in a few words."""
         if self.stage is not ExecutionStage.ENDED:

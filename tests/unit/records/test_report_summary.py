@@ -71,7 +71,7 @@ def test_summary_has_the_lines_of_the_terminal_with_the_failure_first(tmp_path: 
 def test_lines_of_a_rollback_link_to_their_section_and_step(tmp_path: Path) -> None:
     page = report.render(tmp_path, History.of(entries_of("bad-mesos-flag")))
     assert re.findall(r"<h3>(\S+)", target_of(page, "restart failed"))[0] == "2.2.6"
-    step = "rollback of service mesos-master"
+    step = "file /etc/mesos-master/logging_level"
     assert re.findall("<code>(.*?)</code>", target_of(page, step))[0] == step
 
 

@@ -61,6 +61,7 @@ from runbook.services.marathon.definitions import (
 )
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.tables import named_tasks
+from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
 from runbook.site.apps import masked_app
@@ -79,6 +80,13 @@ INTERVAL = 0.5
 """Seconds between two requests while waiting for a leader or a deployment."""
 LONGEST_SUMMARY = 60
 """A single difference is used as the summary of a change if it has at most this many characters."""
+
+
+def locate_app(site: Site, client: Marathon, name: str) -> list[str]:
+    """Ask Marathon, and return the names of the hosts that have a task of an app. Raises ServiceError."""
+    names = host_names(site)
+    tasks = (client.find(name) or {}).get("tasks", ())
+    return sorted({names.get(task["host"], task["host"]) for task in tasks})
 
 
 # steps
@@ -115,6 +123,9 @@ class AppStep(ApiStep[Marathon, State]):
     @property
     def touches(self) -> frozenset[str]:
         return frozenset({f"app {self.name}"})
+
+    def locate(self, client: Marathon) -> Sequence[str]:
+        return locate_app(self.site, client, self.name)
 
     @abstractmethod
     def request(self, client: Marathon) -> AppChange:

@@ -483,3 +483,10 @@ def test_a_deployment_that_ended_otherwise_is_not_awaited(app: Json | None, reas
     with pytest.raises(DeploymentFailed, match="ended without the desired result") as failed:
         followed({"deployments": [deployment()], "app": in_11(PAIR)}, {"app": app}, deadline=60)
     assert reason in str(failed.value)
+
+
+def test_the_change_of_an_app_belongs_to_the_history_of_its_hosts(marathon: tuple[Site, FakeMarathon]) -> None:
+    site, _ = marathon
+    (created,) = DeployedApp(site, HELLO).run(Mode.APPLY)
+    (deleted,) = AbsentApp(site, "hello").run(Mode.APPLY, YES)
+    assert created.machines == deleted.machines == ("node1",)

@@ -1,0 +1,36 @@
+"""The part of the briefing that lists what has left no effect: changes that were taken back, and refused gates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from runbook.records.briefing.changes import format_past_changes
+from runbook.records.briefing.shared_changes import list_past_changes
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.effect import Refusal
+from runbook.views.lines import Line
+
+
+def lines(record: ShownRecord) -> Iterator[Line]:
+    """Yield the changes that no longer stand, then the refusals. One that still counts is left to the failures."""
+    counted = {id(section) for _, section in record.sections if section.outcome.is_failure}
+    refusals = [refusal for refusal in record.effect.refusals if id(refusal.section) not in counted]
+    changes = list_past_changes(record)
+    if changes or refusals:
+        yield Line("History, not in effect:", style="dim")
+    yield from format_past_changes(record, changes)
+    for refusal in refusals:
+        yield Line(describe_refusal(refusal, with_reason=record.has_several_motives), link="gates")
+
+
+def describe_refusal(refusal: Refusal, *, with_reason: bool) -> str:
+    """Return where a gate was refused and by whom, and if asked for, why the run was begun."""
+    gate = refusal.gate
+    place = f"{refusal.chapter.title} ({refusal.section.number})" if refusal.section.number else refusal.chapter.title
+    answer = f"refused by {gate['by']}" if gate.get("by") else "refused, because no one could be asked"
+    text = f"{place}: {gate['name']}: {answer}"
+    if gate.get("reason"):
+        text += f": {gate['reason']}"
+    if with_reason and refusal.motive.reason:
+        text += f"; it was asked for: {refusal.motive.reason}"
+    return text

@@ -1,0 +1,119 @@
+"""The net effect of a record: what is different after it, who made that and why, and what is only history.
+
+The briefing, the report, the first cell of a kept notebook and a host's history all read this model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.journal import Entry
+from runbook.records.undone import find_undone, subject_of
+from runbook.remote.diff import combine_diffs
+from runbook.remote.modes import Status
+
+
+class Fate(StrEnum):
+    """What has become of a change by the end of its record."""
+
+    STANDS = "stands"
+    OVERTAKEN = "overtaken"
+    """A later change has set the same values."""
+    REVERTED = "changed back"
+    """It has restored what the record found."""
+    ROLLED_BACK = "rolled back"
+
+
+@dataclass(frozen=True)
+class Motive:
+    """Who ran a section, and why. `reason` is empty if none was given."""
+
+    operator: str
+    reason: str
+
+    @classmethod
+    def of(cls, history: History, chapter: ChapterHistory, section: SectionHistory) -> Motive:
+        """Return the motive of a section: that of its run by hand, or else that of its attempt."""
+        attempt = history.attempts[section.attempt - 1]
+        reason = chapter.started.get("reason") or attempt.reason or history.attempts[0].reason
+        return cls(attempt.operator, reason)
+
+
+@dataclass
+class Edit:
+    """A step that has changed something on one host.
+
+    `diff` leads from what the record found to what this step left, so it includes the edits that it has overtaken.
+    `motives` are its own, after those of overtaken edits of which a part remains.
+    """
+
+    chapter: ChapterHistory
+    section: SectionHistory
+    step: Entry
+    diff: str
+    motives: tuple[Motive, ...]
+    fate: Fate = Fate.STANDS
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """A gate that was not approved."""
+
+    chapter: ChapterHistory
+    section: SectionHistory
+    gate: Entry
+    motive: Motive
+
+
+@dataclass(frozen=True)
+class NetEffect:
+    """All edits of a record in the order of its chapters, and its refusals. Rollbacks of these edits are not listed."""
+
+    edits: list[Edit] = field(default_factory=list)
+    refusals: list[Refusal] = field(default_factory=list)
+
+    @classmethod
+    def of(cls, history: History) -> NetEffect:
+        pairs = find_undone(history.sections)
+        undone, undoing = ({id(pair[side]) for pair in pairs} for side in (0, 1))
+        effect = cls()
+        for chapter in history.chapters:
+            for section in chapter.sections:
+                made = [step for step in section.steps if step["status"] == Status.CHANGED and id(step) not in undoing]
+                refused = [gate for gate in section.gates if gate["answer"] != "approved"]
+                if not made and not refused:
+                    continue
+                motive = Motive.of(history, chapter, section)
+                for step in made:
+                    fate = Fate.ROLLED_BACK if id(step) in undone else Fate.STANDS
+                    effect.edits.append(Edit(chapter, section, step, step.get("diff", ""), (motive,), fate))
+                effect.refusals.extend(Refusal(chapter, section, gate, motive) for gate in refused)
+        effect._combine_edits()
+        return effect
+
+    def of_chapter(self, chapter: ChapterHistory) -> NetEffect:
+        """Return the part that one run of a chapter has caused, each edit with its own diff and motive."""
+        own = (edit for edit in self.edits if edit.chapter is chapter)
+        edits = [replace(edit, diff=edit.step.get("diff", ""), motives=edit.motives[-1:]) for edit in own]
+        return NetEffect(edits, [refusal for refusal in self.refusals if refusal.chapter is chapter])
+
+    @property
+    def standing(self) -> Iterator[Edit]:
+        return (edit for edit in self.edits if edit.fate is Fate.STANDS)
+
+    def _combine_edits(self) -> None:
+        """Let each edit take over the earlier ones of its subject whose values it replaces, and set their fates."""
+        by_subject: dict[tuple[str, str], list[Edit]] = {}
+        for edit in sorted(self.standing, key=lambda edit: edit.step.get("time", "")):
+            earlier = by_subject.setdefault((edit.step["host"], subject_of(edit.step)), [])
+            for former in reversed([former for former in earlier if former.fate is Fate.STANDS]):
+                if combined := combine_diffs(former.diff, edit.diff):
+                    edit.diff, former.fate = combined.diff, Fate.OVERTAKEN
+                    if combined.keeps_earlier:
+                        edit.motives = (*former.motives, *edit.motives)
+                    if not edit.diff:
+                        edit.fate = Fate.REVERTED
+            earlier.append(edit)
