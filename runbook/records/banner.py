@@ -36,7 +36,9 @@ def build_cell(
 ) -> dict[str, Any]:
     """Return the Markdown cell with a run's outcome, operator, changes and failures. `options`: those of its scope."""
     chapter_only = replace(history, chapters=[replace(chapter, superseded=False, unsettled=[])])
-    shown = ShownRecord(directory, history, in_report=True, only=chapter)
+    is_listed = any(run is chapter for run in history.chapters)  # not while its rollout still runs
+    whole = history if is_listed else replace(history, chapters=[chapter])
+    shown = ShownRecord(directory, whole, in_report=True, only=chapter)
     coverage = Coverage.of_chapters([chapter], options)
     remarks = [*chapter.failures(history.hosts), *chapter_only.unknown, *coverage.left_out()]
     if options:
