@@ -235,7 +235,7 @@ def overtaken(directory: Path, history: History) -> tuple[str, ...]:
         for row in index.rows(record.parent_of(directory))
         if (row.site, row.mode) == (history.opened["site"], Mode.APPLY)
         and row.record != record.name_of(directory)
-        and (row.changed or row.failed or row.outcome == Outcome.DIED)
+        and (row.changed or row.failed or row.outcome in (Outcome.CHANGED, Outcome.DIED))
         and datetime.fromisoformat(row.finished) > began
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import time
 from contextlib import suppress
@@ -136,7 +137,7 @@ def test_a_stop_during_a_fatal_restart_rolls_back(shop, entry, row):
     assert status != 0 or entry == "open"
     if row == "ctrl-c" and entry != "fleet":
         assert "rolled back: service shop runs again" in shop.log.read_text()
-        assert "\ninterrupted: 3 changed" in shop.log.read_text()
+        assert re.search(r"\ninterrupted: 0 changed, .*, 1 rolled back\n", shop.log.read_text())
 
 
 @LONG
