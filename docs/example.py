@@ -25,7 +25,7 @@ from runbook.rollout.notebooks import notebooks_in
 ROOT = Path(__file__).parents[1]
 EXAMPLE = ROOT / "outputs" / "example"
 HOME, MACHINE = "/srv", "workstation"
-LARGEST = 2_500_000
+LARGEST = 4_500_000
 """Bytes of the whole record."""
 PRIVATE = re.compile(r"(?<![\w/.-])/(?:home|root|work|Users|var/tmp)/(?!\.cache/runbook/)[\w.-]+|site-packages|\.venv")
 """What paths of a developer's machine look like. Uploads arrive in `~/.cache/runbook` on the nodes."""

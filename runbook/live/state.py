@@ -112,6 +112,8 @@ class LiveState:
             self.active[event["host"]] = event
         else:
             self.waiting = event["step"]
+            if event.get("at_gate"):  # no host works while a person is asked
+                self.active.clear()
 
     def _add_step_result(self, event: Event) -> None:
         """Add a step's result to the call that awaits it, or to a new call, and mark its host as idle."""

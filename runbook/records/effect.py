@@ -11,9 +11,10 @@ from enum import StrEnum
 
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.records.undone import find_undone, subject_of
+from runbook.records.undone import find_undone
 from runbook.remote.diff import combine_diffs
 from runbook.remote.modes import Status
+from runbook.remote.undone import subject_of
 
 
 class Fate(StrEnum):

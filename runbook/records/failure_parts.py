@@ -9,8 +9,8 @@ from runbook.errors import RunbookError
 from runbook.findings import Finding, Findings
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.records.undone import ROLLBACK
 from runbook.remote.modes import Status
+from runbook.remote.undone import ROLLBACK
 from runbook.site import Site
 from runbook.site.suspects import suspects
 from runbook.views.excerpts import evidence

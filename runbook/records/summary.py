@@ -6,6 +6,7 @@ import html
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import ClassVar
 
@@ -18,7 +19,9 @@ from runbook.outcomes import Outcome
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.journal import Entry
 from runbook.records.section_history import describe_active_checks
+from runbook.remote.undone import UndoneChanges
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd
 from runbook.views.marks import MARKS
@@ -30,7 +33,8 @@ class Summary:
     """The result of a chapter. `directory` is that of its record, `options` are `--from`, `--to` and `--hosts`.
 
     `commands` has a note on each command that the operator has run from a cell. `earlier` has the runs of sections
-    that changed something or failed, and that a later run has replaced.
+    that changed something or failed, and that a later run has replaced. `steps` are the results of all runs and of the
+    chapter's own rollback, in order. `warnings` name the restarts that it has left open.
     """
 
     chapter: ChapterHistory
@@ -39,6 +43,8 @@ class Summary:
     read_only: Sequence[str] = ()
     commands: Sequence[str] = ()
     earlier: Sequence[SectionHistory] = ()
+    steps: Sequence[Entry] = ()
+    warnings: Sequence[str] = ()
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
 
@@ -49,18 +55,25 @@ class Summary:
     @property
     def heading(self) -> str:
         """The chapter, its outcome and its mode in one line."""
-        return f"{chapter_heading(self.chapter.number, self.chapter.title)}: {self.outcome} ({self.chapter.mode})"
+        text = f"{chapter_heading(self.chapter.number, self.chapter.title)}: {self.outcome} ({self.chapter.mode})"
+        return ", ".join(filter(None, [text, self.rollback.describe()]))
+
+    @cached_property
+    def rollback(self) -> UndoneChanges:
+        """What the rollbacks of this run have undone."""
+        return UndoneChanges.of(self.steps)
 
     def rows(self) -> list[tuple[str, ...]]:
         """Return a row per section, with the columns of `COLUMNS`. Its `earlier` runs come before it."""
+        words = {id(self.steps[position]): "undone" for position in self.rollback.positions}
+        words |= {id(self.steps[position]): "restored" for position in self.rollback.own_positions}
         rows = []
         unlisted_earlier_runs = list(self.earlier)
         for section in self.chapter.sections:
-            rows += [
-                _format_row(run, f"{run.title} (earlier run)") for run in unlisted_earlier_runs if section.repeats(run)
-            ]
+            replaced = filter(section.repeats, unlisted_earlier_runs)
+            rows += [_format_row(run, f"{run.title} (earlier run)", words) for run in replaced]
             unlisted_earlier_runs = [run for run in unlisted_earlier_runs if not section.repeats(run)]
-            rows.append(_format_row(section, section.title))
+            rows.append(_format_row(section, section.title, words))
         return rows
 
     @property
@@ -74,11 +87,13 @@ class Summary:
         return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options or self.read_only else [])]
 
     def remarks(self) -> list[str]:
-        """Return the lines below the table: `earlier` failures, `limits`, `commands`, tests, and a plan's gates."""
+        """Return the lines below the table: rollbacks, warnings, failures, `limits`, `commands`, tests, and gates."""
         failures = [line for run in self.earlier for line in run.describe_replaced_failures(())]
         commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
         tests = describe_active_checks([*self.earlier, *self.chapter.sections])
-        return [*failures, *self.limits(), *commands, *tests, *map(str, expected_approvals(self.chapter.counted))]
+        gates = map(str, expected_approvals(self.chapter.counted))
+        warnings = [f"⚠ {text}" for text in (*self.rollback.list_lines(), *self.warnings)]
+        return [*warnings, *failures, *self.limits(), *commands, *tests, *gates]
 
     def __rich__(self) -> Table:
         """Return the table of sections for a terminal, coloured by outcome, with `remarks` below it."""
@@ -109,8 +124,10 @@ class Summary:
         )
 
 
-def _format_row(section: SectionHistory, title: str) -> tuple[str, ...]:
-    return section.number, title, _format_outcome(section), *_format_counts(section), f"{section.seconds or 0.0:.1f}"
+def _format_row(section: SectionHistory, title: str, words: Mapping[int, str]) -> tuple[str, ...]:
+    """Return the cells of a section. `words` replace the status of some steps, by their `id`."""
+    counts = _format_counts(section, words)
+    return section.number, title, _format_outcome(section), *counts, f"{section.seconds or 0.0:.1f}"
 
 
 def _format_outcome(section: SectionHistory) -> str:
@@ -120,8 +137,8 @@ def _format_outcome(section: SectionHistory) -> str:
     return section.outcome_text
 
 
-def _format_counts(section: SectionHistory) -> tuple[str, str]:
+def _format_counts(section: SectionHistory, words: Mapping[int, str]) -> tuple[str, str]:
     """Describe the steps by status and the checks by verdict: `1 changed, 2 ok` and `2 of 3 hold, 1 not evaluated`."""
-    steps = Counter(step["status"] for step in section.steps)
+    steps = Counter(words.get(id(step), step["status"]) for step in section.steps)
     checks = outcomes.describe_checks(map(outcomes.verdict_text, section.checks))
     return ", ".join(f"{count} {status}" for status, count in steps.items()), checks

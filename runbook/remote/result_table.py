@@ -8,6 +8,7 @@ from typing import Protocol
 
 from runbook._util.wording import first, plural
 from runbook.remote.modes import Mode, Status
+from runbook.remote.undone import UndoneChanges
 from runbook.secrets import redact
 from runbook.views.change_table import ChangeTable, Fold, StepRow, Variant
 from runbook.views.changes import NAMED, TEXTS, ChangeText, abridge_hosts, describe_change, group_hosts, is_idle
@@ -42,6 +43,7 @@ class Result(Protocol):
     def diff(self) -> str: ...
     @property
     def values(self) -> Sequence[str]: ...
+    def row(self) -> dict[str, object]: ...
 
 
 class ResultTable:
@@ -53,6 +55,9 @@ class ResultTable:
         self._hosts = list(dict.fromkeys(result.host for result in results))
         self._addresses = addresses if len(self._hosts) > NAMED else {}
         self._unreachable = [result for result in results if result.status is Status.UNREACHABLE]
+        self._rollback = UndoneChanges.of([result.row() for result in results])
+        self._undone = {id(results[position]) for position in self._rollback.positions}
+        self._not_made = self._undone | {id(results[position]) for position in self._rollback.own_positions}
         self._by_step: dict[str, list[Result]] = {}
         for result in results:
             if result.status is not Status.UNREACHABLE:
@@ -95,10 +100,15 @@ class ResultTable:
         if self._mode is not Mode.VERIFY:
             differences = f"{plural(counts[Status.WOULD_CHANGE], 'change')} planned"
         unreachable = len({result.host for result in self._unreachable})
+        made = sum(map(self._is_made, self._by_step.values()))
+        undone = sum(any(id(result) in self._undone for result in results) for results in self._by_step.values())
+        rollback = self._rollback.describe()
         texts = (
+            (bool(rollback), rollback),
             (counts[Status.FAILED], f"{plural(counts[Status.FAILED], 'step')} failed"),
             (unreachable, f"{plural(unreachable, 'host')} unreachable"),
-            (counts[Status.CHANGED], f"{plural(counts[Status.CHANGED], 'change')} made"),
+            (made, f"{plural(made, 'change')} made"),
+            (undone, f"{plural(undone, 'change')} undone"),
             (counts[Status.WOULD_CHANGE], differences),
             (waiting, f"{plural(waiting, 'step')} may change"),
             (counts[Status.KEPT], f"{plural(counts[Status.KEPT], 'difference')} kept"),
@@ -108,6 +118,12 @@ class ResultTable:
         if not verdict:
             verdict = "nothing differs" if counts else "nothing to do"
         return f"{self._name or 'steps'} ({self._mode.value}): {verdict}"
+
+    def _is_made(self, results: Sequence[Result]) -> bool:
+        """Return whether a step has failed nowhere, and has left a change on a host. A rollback's own step has not."""
+        if any(result.status is Status.FAILED for result in results):
+            return False
+        return any(result.status is Status.CHANGED and id(result) not in self._not_made for result in results)
 
     def _name_status(self, status: Status) -> str:
         if status is Status.WOULD_CHANGE and self._mode is Mode.VERIFY:
@@ -123,7 +139,8 @@ class ResultTable:
         """Return the row of a step, with a variant for each status and text that its hosts have."""
         variants: list[Variant] = []
         for status in _URGENCY:
-            texts = [(result.host, _build_text(result)) for result in self._by_step[label] if result.status is status]
+            results = (result for result in self._by_step[label] if result.status is status)
+            texts = [(result.host, _build_text(result, is_undone=id(result) in self._undone)) for result in results]
             variants += self._list_variants(status, texts)
         return StepRow(label, tuple(variants))
 
@@ -181,11 +198,14 @@ class ResultTable:
         return abridge_hosts([host for host in self._hosts if host in named], self._hosts)
 
 
-def _build_text(result: Result) -> ChangeText:
+def _build_text(result: Result, *, is_undone: bool) -> ChangeText:
     """Return what is shown of a result: its summary and the rows that differ, or else the values that it has found."""
     if result.status is Status.OK:
         return ChangeText(result.summary, tuple(map(redact, result.values)))
-    return describe_change(result.summary, result.diff)
+    text = describe_change(result.summary, result.diff)
+    if is_undone:
+        return ChangeText(": ".join(filter(None, ["undone", text.summary])), text.rows)
+    return text
 
 
 def _name_steps(labels: Iterable[str]) -> str:

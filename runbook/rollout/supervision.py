@@ -131,7 +131,7 @@ class Supervisor:
 
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
         """Return the answer of the person at the terminal."""
-        return self._send_request(GateAnswer, "gate", request.name, request.text, require_reason)
+        return self._send_request(GateAnswer, "gate", request.name, request.prompt, require_reason)
 
     def get_facts(self, host: str, keys: list[str]) -> dict[str, tuple[str, float]]:
         """Return the facts of a host that the rollout has cached under these keys, with their read times."""

@@ -11,6 +11,7 @@
 - `resuming`: sections that are skipped, and values that outlast an attempt
 - `kept_facts`, `read_ahead`: when a chapter uses the cache of facts
 - `diagnosis`: the causes of a failed section
+- `rolling_back`: what a cell shows of files that await a restart, or are rolled back without one
 - `ending`: the summary, and the error of a chapter that did not pass
 
 `Chapter` is a layer above. `protocol` lists what these modules may use of it.

@@ -45,7 +45,8 @@ def summarize(
         history.reason = f"a rollback has taken changes back: run {', '.join(undone)} again, in this order"
         if not_run:  # the restart may be among them
             history.reason += ", and then the cells that did not run"
-    summary = Summary(history, chapter.directory, scope.selection(), earlier=notable_reruns)
+    steps = [step for section in started for step in section.steps]
+    summary = Summary(history, chapter.directory, scope.selection(), earlier=notable_reruns, steps=steps)
     is_in_rollout = scope.span is not None  # that names the read-only hosts once, at its end
     if chapter.is_operation or chapter.mode is Mode.VERIFY or is_in_rollout:
         return summary
@@ -58,7 +59,7 @@ def find_error(chapter: Runnable, summary: Summary) -> ChapterFailed | DriftFoun
     hosts = [host.name for host in chapter.site.hosts]
     differences = history.differences(hosts) if chapter.mode is Mode.VERIFY or history.outcome is Outcome.DRIFT else []
     heading = f"{chapter.number} {chapter.title}: {history.outcome}"
-    message = "\n".join([heading, *history.failures(hosts), *differences])
+    message = "\n".join([heading, *history.failures(hosts), *summary.rollback.list_lines(), *differences])
     if history.outcome.is_failure:
         return ChapterFailed(message, RERUN, result=summary)
     if history.outcome is Outcome.DRIFT:
@@ -67,9 +68,3 @@ def find_error(chapter: Runnable, summary: Summary) -> ChapterFailed | DriftFoun
         gaps = outcomes.describe_all((gap for section in history.sections for gap in section.gaps), hosts)
         return ChapterFailed("\n".join([heading, *gaps]), CLOSE_GAPS, result=summary)
     return None
-
-
-def raise_unless_passed(chapter: Runnable, summary: Summary) -> None:
-    """Raise the error of `find_error`, if there is one."""
-    if error := find_error(chapter, summary):
-        raise error

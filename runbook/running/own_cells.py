@@ -32,7 +32,7 @@ class OwnCells:
 
     A rerun of the cell replaces its earlier section in the outcome. In a program, all code counts as one cell.
     `was_interrupted`: whether the last cell ended with KeyboardInterrupt. `was_aborted`: whether any cell was ended
-    before its safe point. `on_cell` is called before each cell.
+    before its safe point. `is_in_cell`: whether a cell is running. `on_cell` is called before each cell.
     """
 
     def __init__(self, chapter: Runnable, sections: SectionLog) -> None:
@@ -45,12 +45,12 @@ class OwnCells:
         self._cell = "opening"
         self._numbers = itertools.count(1)
         self._parts = 0  # a section of the chapter splits the cell's own steps into two parts
-        self.is_counting = False
+        self.is_counting = self.is_in_cell = False
         self._turn = threading.RLock()  # hosts emit their events from several threads
 
     def start_counting(self) -> None:
         """Follow the cells from now on."""
-        self.is_counting = True
+        self.is_counting = self.is_in_cell = True
         if shell := get_ipython():
             shell.events.register("pre_run_cell", self._begin_cell)
             shell.events.register("post_run_cell", self._end_cell)
@@ -99,6 +99,7 @@ class OwnCells:
     def _begin_cell(self, info: Any) -> None:
         """Call `on_cell`, reset the state of the previous cell, and store the id of the one that starts."""
         self.on_cell()
+        self.is_in_cell = True
         self._parts = 0
         self.was_interrupted = False
         if is_interactive():  # JupyterLab sends the id of the cell, which outlasts an edit
@@ -108,6 +109,7 @@ class OwnCells:
 
     def _end_cell(self, result: Any) -> None:
         """Store whether the cell was interrupted, and end its section. On success, supersede its earlier failures."""
+        self.is_in_cell = False
         error = result.error_in_exec if result else None
         self.was_interrupted = isinstance(error, KeyboardInterrupt)
         self.was_aborted |= isinstance(error, Aborted)

@@ -180,6 +180,8 @@ def _find_text_error(role: DaemonRole, name: str, value: str) -> Refusal | None:
         return "the value is empty, or has stray blanks", "write one line; true turns a switch on, null removes it"
     digits = 9 if role == "zookeeper" else 18  # Java's int and long
     if _is_among(name, _NUMBERS.get(role, "")) and not re.fullmatch(rf"-?[0-9]{{1,{digits}}}", value):
+        if re.fullmatch(r"-?[0-9]+", value):
+            return "the number is too large", f"write one of at most {digits} digits"
         return "expected a whole number", "write decimal digits, without a unit"
     if role == "zookeeper":
         if not value.isascii() or "\\" in value:

@@ -33,6 +33,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
 from runbook.remote.gates.request import GateRequest, diff_hashes
 from runbook.remote.gates.rounds import cleared
+from runbook.remote.gates.values import ChangedValues
 from runbook.remote.modes import NOT_SELECTED, Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.rollout.resuming.scope import Scope
@@ -262,11 +263,13 @@ class _Refused(Exception):
 
 
 def _build_gate_requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
-    """Return the gate requests of a change, each with the hashes of the lines that the change would add."""
-    return [
-        replace(request, diffs=diff_hashes((step.service, step.label, request.question), change.additions))
-        for request in change.requests()
-    ]
+    """Return the gate requests of a change, each with its values, and the hashes of the lines that it would add."""
+    values = (ChangedValues(step.service, step.label, change.diff),)
+    requests = []
+    for request in change.requests():
+        diffs = diff_hashes((step.service, step.label, request.question), change.additions)
+        requests.append(replace(request, diffs=diffs, values=values))
+    return requests
 
 
 def _describe_change(step: ApiStep[Client, State], change: Change) -> ProposedChange:

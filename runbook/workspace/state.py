@@ -11,11 +11,13 @@ from pathlib import Path
 
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import duration
+from runbook.errors import HINT
 from runbook.outcomes import Outcome
 from runbook.records import files, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
 from runbook.remote.modes import Mode
+from runbook.remote.undone import UndoneChanges
 from runbook.rollout import outline
 from runbook.views.marks import UNFINISHED, Tone, mark_of
 
@@ -125,12 +127,14 @@ class WorkspaceState:
         """Return a row for each chapter: itself, its status, its mode and duration, and what failed or was left out."""
         rows = []
         for chapter in self.chapters:
-            run, failures = chapter.run, []
+            run, failures, rollback = chapter.run, [], ""
             if run is not None and chapter.status != NOT_FINISHED:
                 failures = run.failures(self.history.hosts)
                 failures += Coverage.of_chapters([run], {}).left_out()
+                rollback = UndoneChanges.of([step for section in run.sections for step in section.steps]).describe()
             how = f"{run.mode} {duration(run.seconds)}".strip() if run else ""
-            rows.append((chapter, chapter.status, how, failures[0].partition("\n")[0] if failures else ""))
+            remark = "; ".join(filter(None, [rollback, *map(_abridge, failures[:1])]))
+            rows.append((chapter, chapter.status, how, remark))
         return rows
 
     def __repr__(self) -> str:
@@ -236,6 +240,12 @@ def shipped_sections(kind: str, number: str) -> tuple[str, ...]:
     from runbook.workspace.layout import FILES  # imports jinja2, which a starting kernel does not need
 
     return next(map(outline.sections_of, find_notebooks(FILES / "notebooks", kind, number)), ())
+
+
+def _abridge(failure: str) -> str:
+    """Return a failure in one line: its first line and its last three, among which a script gives its reason."""
+    first_line, *further = failure.partition(HINT)[0].rstrip().split("\n")
+    return " · ".join([first_line, *further[-3:]])
 
 
 def _render_link(path: str, text: str) -> str:

@@ -29,6 +29,7 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.ssh.shell import MAIN, marked, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
+from runbook.remote.undone import ROLLBACK
 
 LARGEST_COPY = 16 * 1024 * 1024
 """Bytes up to which a file counts as a setting. A user's step may also touch data, which must not fill the disk."""
@@ -192,7 +193,7 @@ class FormerFile(FactStep):
 
     @property
     def label(self) -> str:
-        return f"rollback of {self.kept.path}"
+        return f"{ROLLBACK}{self.kept.path}"
 
     @property
     def touches(self) -> frozenset[str]:
@@ -258,7 +259,7 @@ class FormerFile(FactStep):
             diff = "" if is_secret else self._read_diff(host, source)
             return Change(f"undo the write of record {self.of_record}", diff)
         if before == NO_FILE:
-            return Change("remove the file, which this run created")
+            return Change("remove the file, which did not exist before")
         return Change("put the former file back")
 
     def _read_diff(self, host: HostFacts, source: str) -> str:

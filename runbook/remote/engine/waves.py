@@ -31,6 +31,7 @@ from runbook.remote.gates.limit import UNPLANNED
 from runbook.remote.gates.request import DiffHashes, GateRequest, diff_hashes
 from runbook.remote.gates.rounds import ROUNDS, unsteady
 from runbook.remote.gates.tasks import TaskListing, without_listings
+from runbook.remote.gates.values import ChangedValues
 from runbook.remote.ssh.relay import relay
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.state_directory import Upload
@@ -286,6 +287,7 @@ class _GatedChange:
     covers: tuple[str, ...]
     diffs: DiffHashes = field(compare=False)
     listings: tuple[TaskListing, ...] = field(default=(), compare=False)
+    values: tuple[ChangedValues, ...] = field(default=(), compare=False)
 
 
 def _will_end_process(run: HostRun) -> bool:
@@ -302,10 +304,14 @@ def _split_by_gate(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterato
     for step, change in changes:
         for request in change.requests():
             diffs: DiffHashes = frozenset()
+            values = []
             for other, written in changes:
                 if other is step or other.touches & step.activates:
                     diffs |= diff_hashes((host, other.label, request.question), other.reviewed(written))
-            yield _GatedChange(request.name, host, step.label, request.question, request.covers, diffs, change.listings)
+                    if not written.lists_tasks:
+                        values.append(ChangedValues(host, other.label, written.diff))
+            item = _GatedChange(request.name, host, step.label, request.question, request.covers, diffs)
+            yield replace(item, listings=change.listings, values=tuple(values))
 
 
 def _build_request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
@@ -316,7 +322,8 @@ def _build_request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
     table = pd.DataFrame([(item.host, item.label, item.consequence) for item in changes], columns=list(STEP_COLUMNS))
     covers = tuple(dict.fromkeys(name for item in changes for name in item.covers))
     diffs = frozenset(pair for item in changes for pair in item.diffs)
-    return GateRequest(gate, f"{gate} on {hosts}", table, covers, diffs, cost=_summarize_cost(changes))
+    values = tuple(value for item in changes for value in item.values)
+    return GateRequest(gate, f"{gate} on {hosts}", table, covers, diffs, cost=_summarize_cost(changes), values=values)
 
 
 def _summarize_cost(changes: Sequence[_GatedChange]) -> GateCost | None:

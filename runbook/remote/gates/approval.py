@@ -26,6 +26,7 @@ from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.limit import UNPLANNED, ProposedChange
 from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
 from runbook.remote.gates.rounds import cleared
+from runbook.remote.gates.values import ChangedValues
 from runbook.remote.modes import Mode
 from runbook.site import GATES, ApprovalParameters, Role, Site
 
@@ -95,7 +96,8 @@ class Approval:
 
     def require(self, request: GateRequest) -> GateAnswer:
         """Call `ask` with the fields of a request: record and return the answer, or raise GateRefused."""
-        return self.ask(request.name, request.question, request.evidence, request.covers, request.diffs, request.cost)
+        fields = (request.name, request.question, request.evidence, request.covers, request.diffs, request.cost)
+        return self.ask(*fields, values=request.values)
 
     def expect(self, request: GateRequest) -> None:
         """Call `foresee` with the fields of a request: record that the apply will ask it."""
@@ -109,16 +111,18 @@ class Approval:
         covers: tuple[str, ...] = (),
         diffs: DiffHashes = frozenset(),
         cost: GateCost | None = None,
+        *,
+        values: tuple[ChangedValues, ...] = (),
     ) -> GateAnswer:
         """Ask for approval of the gate `name`, record the answer, and return it. This may wait for a person.
 
         `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. For
-        `covers`, `diffs` and `cost` see `GateRequest`. Raises GateRefused if the gate is not approved.
+        the other arguments see `GateRequest`. Raises GateRefused if the gate is not approved.
 
         It first empties the cache of facts. If the section has used a cached one, FreshFactsNeeded makes it run again.
         """
         require_fresh_facts()
-        request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
+        request = self._add_task_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost, values=values))
         if self.refusals and request.consequences in self.refusals:
             raise self.refusals[request.consequences]
         answer = self._answer(request)
@@ -237,7 +241,7 @@ class Approval:
             from runbook.remote.gates.dialog import ask_person
 
             text = f"waiting for an answer at the gate {request.name}"
-            emit_progress(text)
+            emit_progress(text, at_gate=True)
             return ask_person(request, self.require_reason, BUTTON_DEADLINE)
         if self.terminal:
             return self.terminal(request, self.require_reason)

@@ -77,13 +77,16 @@ def _ask_for_typed_answer(request: GateRequest, require_reason: bool) -> GateAns
 
 
 def _render_request(request: GateRequest) -> str:
-    """Return a gate's question and table as HTML. If it affects apps, show its cost, and fold the table away."""
+    """Return a gate's question, values and table as HTML. For apps, show the cost, and fold the table away."""
     table = "" if request.evidence is None else Table(request.evidence).static_html(RECORDED)
     table = f"<div class='runbook-gate-table'>{table}</div>"
+    values = ""
+    if text := request.values_text:
+        values = f"<pre class='runbook-gate-values' style='white-space:pre-wrap'>{html.escape(text)}</pre>"
     if not request.shown_cost.apps:
-        return f"<p>{html.escape(request.question)}</p>{table}"
+        return f"<p>{html.escape(request.question)}</p>{values}{table}"
     cost = f"<p style='white-space:pre-wrap'>{html.escape(request.text)}</p>"
-    return f"{cost}<details><summary>Every task and container</summary>{table}</details>"
+    return f"{cost}{values}<details><summary>Every task and container</summary>{table}</details>"
 
 
 def answer_html(request: GateRequest, answer: GateAnswer) -> str:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from runbook._util.hashing import sha256
 from runbook.remote.gates.cost import STEP_COLUMNS, GateCost
 from runbook.remote.gates.cost_text import CostText
+from runbook.remote.gates.values import ChangedValues, format_values
 from runbook.secrets import mask_message
 from runbook.views.tables import text_rows
 
@@ -44,6 +45,7 @@ class GateRequest:
     covers: other gates that apply to the change, and that this approval includes.
     diffs: what the change writes, which a reviewed plan must have shown.
     cost: a summary of the effects for people, if the table alone does not show the apps. It is not hashed.
+    values: what the change sets, for the person who is asked. `diffs` has their hashes, and the steps record them.
     """
 
     name: str
@@ -52,6 +54,7 @@ class GateRequest:
     covers: tuple[str, ...] = ()
     diffs: DiffHashes = frozenset()
     cost: GateCost | None = field(default=None, repr=False, compare=False, kw_only=True)
+    values: tuple[ChangedValues, ...] = field(default=(), repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         """Mask secrets in the question. The class is frozen, so a plain assignment would fail."""
@@ -84,6 +87,16 @@ class GateRequest:
     def text(self) -> str:
         """The question and, on further lines, the cost. Secrets are masked."""
         return CostText().asking(self.question, self.shown_cost)
+
+    @property
+    def values_text(self) -> str:
+        """The `values` as lines, each change once for all its hosts; empty without any. Secrets are masked."""
+        return format_values(self.values)
+
+    @property
+    def prompt(self) -> str:
+        """What a person at a terminal is asked: `text`, and then the values."""
+        return "\n".join(filter(None, [self.text, self.values_text]))
 
     @property
     def hosts(self) -> list[str]:

@@ -228,17 +228,40 @@ class Browser:
         url = f"ws://{address}/api/kernels/{kernel}/channels?token={token}"
         self.socket = create_connection(url, timeout=TIMEOUT, http_no_proxy=["127.0.0.1"])
 
-    def send(self, code: str, cell: str | None = None) -> None:
-        """Begin to run a cell. `cell` is its id."""
+    def send(self, code: str, cell: str | None = None) -> str:
+        """Begin to run a cell, and return the id of the request. `cell` is its id."""
         header = {"msg_id": uuid.uuid4().hex, "msg_type": "execute_request", "session": "test", "version": "5.3"}
         content = {"code": code, "silent": False, "allow_stdin": True, "stop_on_error": False}
         message = {"header": header, "parent_header": {}, "content": content, "channel": "shell"}
         self.socket.send(json.dumps({**message, "metadata": {"cellId": cell or uuid.uuid4().hex}}))
+        return header["msg_id"]
 
     def run(self, code: str, cell: str | None = None) -> str:
         """Run a cell, and return `ok` or `error`."""
         self.send(code, cell)
         return self.read_reply()
+
+    def run_and_read(self, code: str, cell: str) -> tuple[str, str]:
+        """Run a cell. Return `ok` or `error`, and the plain text of the outputs that the page has in the end."""
+        request = self.send(code, cell)
+        status, is_idle = "", False
+        texts: dict[str, str] = {}
+        while not (status and is_idle):
+            received = self.socket.recv()
+            if not isinstance(received, str):
+                continue
+            message = json.loads(received)
+            if message["parent_header"].get("msg_id") != request:
+                continue
+            header, content = message["header"], message["content"]
+            if header["msg_type"] == "execute_reply":
+                status = content["status"]
+                continue
+            is_idle |= content.get("execution_state") == "idle"
+            output = content.get("transient", {}).get("display_id", header["msg_id"])
+            parts = (content.get("text"), content.get("evalue"), content.get("data", {}).get("text/plain"))
+            texts[output] = "".join(filter(None, parts))
+        return status, "\n".join(filter(None, texts.values()))
 
     def read_reply(self) -> str:
         while True:

@@ -111,7 +111,7 @@ def test_only_a_script_that_rewrites_files_keeps_copies():
         ("a", "b", "b", RESTORE),
         ("b", "a", "a", RESTORE),
         ("a", None, None, RESTORE),
-        (None, "b", "b", Change("remove the file, which this run created")),
+        (None, "b", "b", Change("remove the file, which did not exist before")),
         ("z", "b", "b", RESTORE),
         ("a", "b", "a", None),
         ("a", "a", "edited", None),

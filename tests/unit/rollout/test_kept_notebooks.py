@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 
 import nbformat
 import pytest
 from nbformat.v4 import new_code_cell, new_markdown_cell
 
+from runbook import workspace
 from runbook.records.verification import verify
 from tests.support.running.entries import BIN, COMMANDS, NOTEBOOK, SITE, shop_in
 
@@ -153,6 +155,28 @@ def test_files_that_await_a_refused_restart_are_rolled_back(shop):
     assert [browser.run("chapter.daemon()"), browser.run(finish)] == ["error", "error"]
     assert (shop.home / "shop.conf").read_text() == "good"
     assert end(shop)["outcome"] == "failed"
+
+
+def test_the_cell_the_summary_and_the_start_page_say_that_a_change_was_rolled_back(shop):
+    shop.start_daemon()
+    script = shop.home / "shop.sh"
+    script.write_text(script.read_text().replace("touch restarting", "echo Using config >&2"))
+    browser, (parameters, opening, finish) = open_jupyterlab(shop, "apply")
+    assert list(map(browser.run, [parameters, opening])) == ["ok"] * 2
+    _, shown = browser.run_and_read("chapter.daemon()", "daemon")
+    assert "steps (apply): rolled back on node1, 1 step failed, 1 change undone\n" in shown
+    assert re.search(r"shop.conf\s+node1 +undone\s+good → fatal", shown)
+    status, shown = browser.run_and_read(finish, "finish")
+    assert status == "error"
+    assert "20 Shop: failed (apply), rolled back on node1\n" in shown
+    assert "1 undone, 1 failed, 2 restored" in shown
+    assert f"rolled back on node1: {shop.home}/shop.conf, service shop" in shown
+    ((*_, remark),) = workspace.chapters(shop.record).rows()
+    assert remark.startswith("rolled back on node1; section 20.2: node1: service shop: ")
+    assert re.search("Using config · shop (ended as soon as|did not start)", remark)
+    end(shop)
+    outputs = read(shop.record / "20_shop.ipynb").cells[-1].outputs
+    assert [output.output_type for output in outputs] == ["display_data", "error"]
 
 
 @pytest.mark.parametrize("entry", [pytest.param("runbook", marks=LONG), "papermill"])

@@ -29,6 +29,11 @@ def refusal(text: str) -> Problem:
     return problem
 
 
+def test_a_number_that_is_too_large_is_called_that() -> None:
+    problem = refusal("zookeeper: {settings: {maxClientCnxns: 99999999999}}")
+    assert (problem.message, problem.hint) == ("the number is too large", "write one of at most 9 digits")
+
+
 def found(entry: str, value: str, hosts: str = "3") -> str:
     return f"as_found:\n  {entry}:\n" + "".join(f"    n{n}: {value}\n" for n in hosts)
 

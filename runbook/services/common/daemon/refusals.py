@@ -94,7 +94,7 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
                 message, hint = (
                     (str(answer), "check that it answers over SSH") if isinstance(answer, Unknown) else answer
                 )
-                return dict.fromkeys(daemons, StepFailed(f"on {name}: {message}", hint))
+                return dict.fromkeys(daemons, StepFailed(f"{message} (found on {name})", hint))
     znode_refusal = refusal_of_cluster(hosts, daemons, others)
     return {name: znode_refusal for name, flags in daemons.items() if znode_refusal and flags.launch.process is None}
 

@@ -87,7 +87,38 @@ class Judge:
 
     def find_violations(self) -> list[str]:
         rules = (self.inputs, self.events, self.chapters, self.heading, self.views, self.notebooks)
-        return [f"{rule.__name__}: {line}" for rule in rules for line in rule()]
+        return [*self.find_unseen_changes(), *(f"{rule.__name__}: {line}" for rule in rules for line in rule())]
+
+    def find_unseen_changes(self) -> list[str]:
+        return [f"{rule.__name__}: {line}" for rule in (self.outputs, self.rollbacks) for line in rule()]
+
+    def outputs(self) -> Iterator[str]:
+        """A cell that changes the host shows that in the browser: the file with both values, or the restart."""
+        for played in self.history:
+            before, after = played.daemon
+            expected = [word for change in played.changes for word in change]
+            if is_rollback(played):
+                expected += ["shop.conf", "rolled back on node1"]
+            elif before.settings != after.settings:
+                expected += ["shop.conf", before.settings, after.settings]
+            if before.pid != after.pid:
+                expected += ["shop", "change made"]
+            if played.source:
+                yield from lacks(f"the output of `{played}`", played.shown, expected)
+
+    def rollbacks(self) -> Iterator[str]:
+        """The journal has each rollback, also one without a cell. A finished run is undone only if it said so."""
+        unwarned = set()
+        for played in self.history:
+            before, after = played.daemon
+            if before.pid != after.pid:
+                unwarned.clear()
+            elif played.move == "run finish" and played.status == "ok" and "must still restart" not in played.shown:
+                unwarned.add(after.settings)
+            elif is_rollback(played) and unwarned - {after.settings}:
+                yield f"`{played}` has undone a finished run, which did not say that a restart was owed"
+        recorded = {event["run"] for event in self.journal if event["event"] == "rollback"}
+        yield from differ("the number of runs with a rollback", len(recorded), sum(map(is_rollback, self.history)))
 
     def inputs(self) -> Iterator[str]:
         """A host changes only in an open apply, to the current values. A section refuses exactly the outdated ones."""
@@ -195,6 +226,12 @@ class Judge:
             yield from lacks(f"the output of `{played}` in {path.name}", json.dumps(cell["outputs"]), shown)
             if played.move == "run finish" and not cell["outputs"]:
                 yield f"{path.name} lacks the summary"
+
+
+def is_rollback(played: Played) -> bool:
+    """Return whether a move has changed the daemon's settings, and is not the one that writes them."""
+    before, after = played.daemon
+    return before.settings != after.settings and played.move != "run settings"
 
 
 def expect_outcome(run: Run) -> str:

@@ -36,3 +36,14 @@ def draw_moves(seed: int) -> list[str]:
         if dice.random() < 0.2:
             moves.append("restart kernel")
     return moves
+
+
+def draw_daemon_moves(seed: int) -> list[str]:
+    """Return a history of applies in which a daemon gets new settings, and often no restart."""
+    dice = Random(seed)
+    moves = ["mode apply"]
+    for _ in range(dice.randint(3, 4)):
+        moves += ["edit site", "run opening", "run settings"]
+        moves += dice.choice([[], [], ["run restart"], ["edit site", "run restart"]])
+        moves += dice.choice([[], [], ["run finish"], ["run finish"], ["restart kernel", "mode apply"]])
+    return moves

@@ -11,11 +11,13 @@ import nbformat
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 from tests.support.running.entries import COMMANDS, NOTEBOOK, SITE, Browser, Shop
+from tests.support.running.sessions.moves import WORK
 
 MODULE = '''
 import os
 from runbook import Chapter, Command, File, section
 from runbook.remote.ssh import state_directory
+from runbook.steps import CommandService
 
 state_directory.STATE_DIR = "state"
 HOME = {home!r}
@@ -47,6 +49,20 @@ class Shop(Chapter):
     @section("20.3", "Supplier")
     def supplier(self):
         return self.hosts().apply([Command("supplier", f"test ! -e {{HOME}}/down", "exit 1")])
+
+    @section("20.4", "Settings")
+    def settings(self):
+        colour, owner, group = self.site.apps["paint"]["cmd"], str(os.getuid()), str(os.getgid())
+        settings = File(f"{{HOME}}/shop.conf", colour, owner=owner, group=group)
+        return self.hosts().apply([settings], read_by=lambda host: [self.daemon()])
+
+    @section("20.5", "Restart")
+    def restart(self):
+        return self.hosts().apply([self.daemon()])
+
+    def daemon(self):
+        start, stop = ([f"{{HOME}}/shop.sh", word] for word in ("start", "stop"))
+        return CommandService("shop", start, stop, f"{{HOME}}/pid", "shopd", (f"{{HOME}}/shop.conf",), timeout=10)
 '''
 INCLUDED = "parameters/measure.json"
 TEXT = "# 20 · Shop\n\nThe shop gets its colour and its size."
@@ -56,6 +72,8 @@ CELLS = {
     "size": "chapter.size()",
     "supplier": "chapter.supplier()",
     "own": "chapter.write('sign', chapter.site.apps['paint']['cmd'])",
+    "settings": "chapter.settings()",
+    "restart": "chapter.restart()",
     "typo": "chapter.colur()",
     "finish": "chapter.finish()",
 }
@@ -72,10 +90,19 @@ class Inputs:
 
 
 @dataclass(frozen=True)
+class Daemon:
+    """The content of shop.conf, and of the pid file. Both are empty in a shop without the daemon."""
+
+    settings: str = ""
+    pid: str = ""
+
+
+@dataclass(frozen=True)
 class Played:
     """A move, and what followed. `status` is the kernel's `ok` or `error`; empty if no cell ran.
 
     `changes` are the new lines in the host's log: the name of a file, its former and its new content.
+    `shown` is the text of the cell's outputs in the browser. `daemon` has its settings and its pid, before and after.
     """
 
     move: str
@@ -84,6 +111,8 @@ class Played:
     source: str
     status: str
     changes: list[tuple[str, ...]]
+    shown: str
+    daemon: tuple[Daemon, Daemon]
 
     def __str__(self) -> str:
         return "  ".join([self.move, self.status, *(" ".join(change) for change in self.changes)]).strip()
@@ -98,31 +127,41 @@ class Person:
         self.shop = shop
         self.inputs = Inputs()
         self.played: list[Played] = []
+        self._daemon = Daemon()
 
     def play(self, moves: list[str]) -> list[Played]:
         """Start `runbook open`, make the moves, and end it with Ctrl-C."""
-        self._furnish_shop()
+        self._furnish_shop(has_daemon="run settings" in moves)
+        self._daemon = self._read_daemon()
         self.shop.start(COMMANDS["open"](self.inputs.mode))
         self.browser = self.shop.connect_browser()
         for move in moves:
-            source, status = self._make(move)
-            is_down = (self.shop.home / "down").exists()
-            self.played.append(Played(move, self.inputs, is_down, source, status, self._take_changes()))
+            self._note_move(move, *self._make(move))
         self.shop.family()
         os.killpg(self.shop.process.pid, signal.SIGINT)
         self.shop.wait_for_end()
-        self.played.append(Played("ctrl-c", self.inputs, False, "", "", self._take_changes()))
+        self._note_move("ctrl-c", "", "", "")
         return self.played
 
-    def _make(self, move: str) -> tuple[str, str]:
-        """Make a move. Return the source and the status of its cell, if it runs one."""
+    def _note_move(self, move: str, source: str, status: str, shown: str) -> None:
+        is_down = (self.shop.home / "down").exists()
+        before, self._daemon = self._daemon, self._read_daemon()
+        changes = self._take_changes()
+        self.played.append(Played(move, self.inputs, is_down, source, status, changes, shown, (before, self._daemon)))
+
+    def _read_daemon(self) -> Daemon:
+        paths = (self.shop.home / name for name in ("shop.conf", "pid"))
+        return Daemon(*(path.read_text() for path in paths if path.exists()))
+
+    def _make(self, move: str) -> tuple[str, str, str]:
+        """Make a move. Return the source, the status and the outputs of its cell, if it runs one."""
         match move.split():
             case ["run", cell]:
-                return CELLS[cell], self.browser.run(CELLS[cell], cell)
+                return CELLS[cell], *self.browser.run_and_read(CELLS[cell], cell)
             case ["mode" | "reason" as name, value]:
                 self.inputs = replace(self.inputs, **{name: value})
                 source = self._build_parameters_cell()
-                return source, self.browser.run(source, "parameters")
+                return source, *self.browser.run_and_read(source, "parameters")
             case ["edit", "site"]:
                 self.inputs = replace(self.inputs, colour=f"colour-{len(self.played) + 2}")
                 self._save_files()
@@ -139,16 +178,20 @@ class Person:
                 self.browser.restart_kernel()
             case _:
                 raise ValueError(f"unknown move: {move}")
-        return "", ""
+        return "", "", ""
 
-    def _furnish_shop(self) -> None:
+    def _furnish_shop(self, *, has_daemon: bool) -> None:
         """Write the chapter, its notebook, the parameter files, and the former values on the host."""
         shop = self.shop
+        left_out = ("typo", "settings", "restart")
+        if has_daemon:
+            shop.start_daemon()
+            left_out = ("typo", *WORK)
         (shop.directory / "own/shop.py").write_text(MODULE.format(home=str(shop.home)))
         cells = [
             new_markdown_cell(TEXT, id="text"),
             new_code_cell(self._build_parameters_cell(), id="parameters", metadata={"tags": ["parameters"]}),
-            *(new_code_cell(source, id=name) for name, source in CELLS.items() if name != "typo"),
+            *(new_code_cell(source, id=name) for name, source in CELLS.items() if name not in left_out),
         ]
         kernel = {"name": "python3", "display_name": "Python 3", "language": "python"}
         nbformat.write(new_notebook(cells=cells, metadata={"kernelspec": kernel}), shop.directory / NOTEBOOK)

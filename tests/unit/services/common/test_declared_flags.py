@@ -400,7 +400,8 @@ def test_a_new_marathon_gets_no_other_identity_than_those_that_run(
     parameters = parameters.model_copy(update={"hosts": (*parameters.hosts[:2], new)})
     old = start(install_marathon(ModelHost(), URLS | running), "marathon")
     refused = refused_on(monkeypatch, parameters, "marathon", lambda name: ModelHost() if name == "node3" else old)
-    assert refused.startswith(f"on node3: {message}") if message else refused == ""
+    assert refused.startswith(message) if message else refused == ""
+    assert ("(found on node3)" in refused) is bool(message)
 
 
 def test_a_flag_is_not_written_beside_its_other_name() -> None:

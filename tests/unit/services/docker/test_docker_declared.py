@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import html
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -13,6 +15,9 @@ from runbook.errors import StepFailed
 from runbook.facts.docker import SETTINGS, DaemonHelp
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
+from runbook.remote.engine.waves import _build_request, _split_by_gate
+from runbook.remote.gates.dialog import answer_html
+from runbook.remote.gates.request import GateAnswer
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.costs import add_start_gates
 from runbook.services.docker.settings import declarable
@@ -59,6 +64,15 @@ def test_a_listed_setting_costs_only_the_restart() -> None:
     edit, restart = planned(host, {"labels": ["rack=1"], "debug": None, "insecure-registries": ["b:1"]})
     assert json.loads(edit.content or "") == {"mtu": 1400, "insecure-registries": ["a:1", "b:1"], "labels": ["rack=1"]}
     assert (edit.gates, restart.actions, restart.gates) == ((), ("restart",), ("restart-docker",))
+
+
+def test_the_gate_of_the_restart_shows_the_setting() -> None:
+    declared = {"max-concurrent-downloads": 7}
+    host = add_container(docker({"max-concurrent-downloads": 3}), "web")
+    changes = list(zip(steps(declared)[1:], planned(host, declared), strict=True))
+    request = _build_request("restart-docker", [item for name in "ab" for item in _split_by_gate(name, changes)])
+    for text in (request.prompt, html.unescape(answer_html(request, GateAnswer(False)))):
+        assert re.search(rf"a, b: members of {SETTINGS}\n.*max-concurrent-downloads\D+3\D+7", text), text
 
 
 @pytest.mark.parametrize(
