@@ -16,8 +16,8 @@ from runbook.outcomes import Outcome
 from runbook.records.briefing import approvals, changes, past
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage
-from runbook.records.drafts import BANNER_TAG as TAG
 from runbook.records.history import ChapterHistory, History
+from runbook.records.notebook_files import BANNER_TAG as TAG
 from runbook.views.lines import INDENT, Line
 from runbook.views.marks import LITERAL
 

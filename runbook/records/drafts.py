@@ -19,8 +19,6 @@ from runbook.records import files
 from runbook.records.history import History
 
 DIRECTORY = "drafts"
-BANNER_TAG = "runbook-outcome"
-"""The tag of the first cell, which describes the run."""
 
 Cell = dict[str, Any]
 """A cell as a notebook stores it."""

@@ -17,6 +17,8 @@ from typing import Any
 
 from runbook.records import files
 
+BANNER_TAG = "runbook-outcome"
+"""The tag of the first cell, which describes the run."""
 _NOTEBOOK_METADATA = ("papermill", "runbook", "widgets")
 _CELL_METADATA = ("papermill", "runbook", "execution", "format", "raw_mimetype")
 _CELL_LOCKS = ("editable", "deletable")

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from runbook.records.drafts import BANNER_TAG, Cell
+from runbook.records.drafts import Cell
 from runbook.records.journal import MALFORMED
+from runbook.records.notebook_files import BANNER_TAG
 from runbook.rollout import parameter_cells
 from runbook.rollout.kernels.cell_log import RanCell
 from runbook.secrets import redact

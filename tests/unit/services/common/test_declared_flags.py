@@ -338,7 +338,7 @@ def _routes() -> Iterator[None]:
 @pytest.mark.parametrize(
     ("unit", "declared", "message"),
     [
-        (SLAVE, {"gc_dealy": "1days"}, "node3: mesos.slave.flags.gc_dealy: the installed mesos-slave has no flag"),
+        (SLAVE, {"gc_dealy": "1days"}, "has no flag --gc_dealy, and would not start (found on node3)"),
         (SLAVE, {"quiet": "loud"}, "is a switch"),
         (SLAVE, {"gc_delay": True}, "is not a switch"),
         ("marathon", {"max_aps": 1}, "has no flag --max_aps"),
@@ -380,7 +380,7 @@ def test_mesos_judges_a_value_but_reads_no_file_for_that(monkeypatch: pytest.Mon
         refused_on(monkeypatch, declaring(SLAVE, {"gc_delay": value}), SLAVE, lambda _: host)
         for value in ("2dayz", "2days", "file:///etc/delay")
     ]
-    assert messages[0].endswith("would not start: Failed to load value '2dayz': Unknown duration unit 'dayz'")
+    assert messages[0].endswith("Failed to load value '2dayz': Unknown duration unit 'dayz' (found on node1)")
     assert messages[1:] == ["", ""]
 
 
