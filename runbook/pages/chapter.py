@@ -98,8 +98,9 @@ class PageChapter(Chapter, ABC):
         """Plan or apply a step with approval on the page, and return its result, also after a refusal."""
         rules = replace(self.hosts().approval, approvals=())
         approval = PageApproval(**vars(rules), gate=self.session.gate)
+        client = self._client(step, approval)
         try:
-            results = api.run(step, self._client(step, approval), self.mode, approval, self._hold_site_lock)
+            results = api.run(step, client, self.mode, approval, self._hold_site_lock, may_decline=True)
         except GateRefused as refused:
             results = cast(ApplyResult, refused.result)
         return results.results[0]

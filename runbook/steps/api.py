@@ -47,6 +47,10 @@ _OUT_OF_REACH = (TlsFailed, TunnelFailed)
 """Those of them that a service which is not installed yet does not explain."""
 
 
+class ChangeDeclined(StepFailed):
+    """The current state rules the change out, and nothing was changed. A step raises this in `plan`."""
+
+
 class ApiStep(ABC, Generic[Client, State]):
     """The desired state of one thing behind an API. Results show `service` in place of a host."""
 
@@ -133,12 +137,14 @@ def run(
     mode: Mode,
     approval: Approval,
     exclusive: Callable[[], AbstractContextManager[object]] = nullcontext,
+    *,
+    may_decline: bool = False,
 ) -> ApplyResult:
     """Bring a resource of an API, such as an app or a tag, to its desired state, and record the result.
 
     In `plan` and `verify` mode only the difference is recorded. A change with a gate is planned again after the
     approval, and needs a new one if it differs. `exclusive` returns a context manager, such as a lock, that is held
-    during that plan and the change.
+    during that plan and the change. With `may_decline`, ChangeDeclined skips the step instead of failing it.
 
     Raises GateRefused, CheckFailed if a precondition does not hold, and, in apply and plan mode, the error that ended
     the step. The result is recorded first; GateRefused, CheckFailed and ApplyFailed carry it as `result`. In plan mode,
@@ -157,6 +163,8 @@ def run(
         refused.error.result = attempt.record(Status.SKIPPED, refused.summary)
         raise refused.error from None
     except RunbookError as error:
+        if may_decline and isinstance(error, ChangeDeclined):
+            return attempt.record(Status.SKIPPED, str(error), routine=True)  # examined, so it is no gap
         may_be_missing = isinstance(error, SILENT) and not isinstance(error, _OUT_OF_REACH)
         if may_be_missing and mode is Mode.PLAN and (expected := step.foreseen()):
             summary = f"{expected.summary}, once {step.service} answers"
@@ -241,13 +249,15 @@ class _Attempt(Generic[Client, State]):
         diff: str = "",
         *,
         uncertain: bool = False,
+        routine: bool = False,
         blamed: tuple[str, ...] = (),
     ) -> ApplyResult:
         """Write the step's result to the journal, and return it."""
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
         machines = tuple(dict.fromkeys([*self._step.machines, *self._places]))
-        result = replace(result, machines=machines, executions=tuple(self._requests.executions), blamed=blamed)
+        executions = tuple(self._requests.executions)
+        result = replace(result, machines=machines, executions=executions, blamed=blamed, routine=routine)
         if self._mode is Mode.PLAN and self._change:
             result = replace(
                 result, files=_build_version_marks(self._step, self._change), lacks_room=self._change.lacks_room

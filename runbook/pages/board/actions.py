@@ -28,7 +28,7 @@ from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App, app_id
 from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
-from runbook.steps.api import ApiStep, State
+from runbook.steps.api import ApiStep, ChangeDeclined, State
 
 CANCELLED = 30.0
 """Seconds that Marathon may take to cancel a deployment that is rolled back."""
@@ -127,12 +127,13 @@ class Restart(_BoardStep[App | None]):
         return client.find(self.app)
 
     def plan(self, state: App | None) -> Change | None:
-        """Return the gated change that replaces all tasks, or None without any. Raises StepFailed without the app."""
+        """Return the gated change that replaces all tasks. Raises StepFailed without the app or without a task."""
         if state is None:
             raise StepFailed(f"{app_id(self.app)} does not exist", "it was deleted meanwhile: select another app")
         ids = sorted(task["id"] for task in state["tasks"])
         if not ids:
-            return None
+            hint = "wait for its next task" if state["instances"] else "it is suspended: scale it to start it"
+            raise ChangeDeclined(f"{app_id(self.app)} has no task to restart", hint)
         diff = "".join(f"-{task}\n" for task in ids)
         summary, tasks = f"replace {plural(len(ids), 'task')}", named_tasks(state["tasks"], self.site)
         change = Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)

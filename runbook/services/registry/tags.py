@@ -15,10 +15,10 @@ from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.registry.client import Registry
-from runbook.services.registry.names import image_reference
+from runbook.services.registry.names import ImageName, image_reference
 from runbook.services.registry.tables import read_images
-from runbook.services.registry.usage import describe_use, image_users
-from runbook.steps.api import ApiStep
+from runbook.services.registry.usage import ImageUsers, describe_use, image_users
+from runbook.steps.api import ApiStep, ChangeDeclined
 
 DELETE = "delete-tag"
 """The gate before an image is deleted."""
@@ -38,6 +38,23 @@ class ImageUse:
     indexes: tuple[str, ...]
     size: int | None
     used: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class TagState:
+    """The digest that a tag is to refer to, and the one that it refers to now. `users` name a tag that would move."""
+
+    desired: str
+    current: str | None
+    users: tuple[str, ...] = ()
+
+
+def _read_users(client: Registry) -> ImageUsers:
+    """Return what uses each image; nothing for a registry without a site. Raises StepFailed if that is unknown."""
+    if client.site is None:
+        return {}
+    with Hosts.of(client.site) as hosts:
+        return image_users(hosts)
 
 
 @dataclass(frozen=True)
@@ -72,19 +89,16 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
 
     def _describe_users(self, client: Registry, digest: str) -> tuple[str, ...]:
         """Describe each image in use that needs `digest`, with its users. Empty for a registry without a site."""
-        if client.site is None:
-            return ()
-        with Hosts.of(client.site) as hosts:
-            users = image_users(hosts)
+        users = _read_users(client)
         images = read_images(client, sorted(name for name in users if name.repository == self.repository))
         return tuple(describe_use(image.name, users) for image in images if digest in image.required)
 
     def plan(self, state: ImageUse | None) -> Change | None:
-        """Return the gated deletion with the tags that it affects, or None. Raises StepFailed if it is in use."""
+        """Return the gated deletion with the tags that it affects, or None. Raises ChangeDeclined if it is in use."""
         if state is None:
             return None
         if state.used:
-            raise StepFailed(
+            raise ChangeDeclined(
                 f"{self.label}: the cluster still needs {first(state.used, 5)}; nothing was deleted",
                 "give these apps or containers another image first",
             )
@@ -127,12 +141,12 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
 
 
 @dataclass(frozen=True)
-class TagImage(ApiStep[Registry, tuple[str, str | None]]):
+class TagImage(ApiStep[Registry, TagState]):
     """Step that makes a tag refer to an existing image, of the same or another repository (promotion).
 
     `repository` and `reference` (a tag or digest) name the image; `to` and `tag` are the repository and the tag to
-    create or move. Nothing is pulled. The state is the digest of the image, and the digest to which the tag refers now.
-    Raises ManifestUnknown if the image does not exist.
+    create or move. Nothing is pulled. Raises ManifestUnknown if the image does not exist, and StepFailed if the tag
+    would move and its users are unknown.
     """
 
     repository: str
@@ -150,15 +164,20 @@ class TagImage(ApiStep[Registry, tuple[str, str | None]]):
     def _target(self) -> str:
         return image_reference(self.to, self.tag)
 
-    def read(self, client: Registry) -> tuple[str, str | None]:
-        return client.digest(self.repository, self.reference), client.find_digest(self.to, self.tag)
+    def read(self, client: Registry) -> TagState:
+        desired, current = client.digest(self.repository, self.reference), client.find_digest(self.to, self.tag)
+        if current in (None, desired):
+            return TagState(desired, current)
+        return TagState(desired, current, _read_users(client).get(ImageName(self.to, self.tag), ()))
 
-    def plan(self, state: tuple[str, str | None]) -> Change | None:
+    def plan(self, state: TagState) -> Change | None:
         """Return the gated change that creates or moves the tag; None if it refers to the image already."""
-        image, current = state
+        image, current = state.desired, state.current
         if current == image:
             return None
         summary = f"moves the tag from {current}" if current else "creates the tag"
+        if state.users:
+            summary += f"; the tag is used by {first(state.users, 10)}, which may get the new image at the next start"
         return Change(
             summary,
             before_after({self._target: (current or "absent", image)}),

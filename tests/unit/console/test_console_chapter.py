@@ -109,6 +109,18 @@ def test_a_refused_action_does_not_fail_its_section(open_console: Open) -> None:
     assert recorded(console, "section_finished")[0]["outcome"] == "skipped"
 
 
+def test_an_image_in_use_does_not_fail_the_session(open_console: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(DeleteImage, "_describe_users", lambda *_: ("web/shop:1.0 (used by app /shop)",))
+    console = open_console()
+    console.session.start(DELETE)
+    console.session.wait(60)
+    (step,) = recorded(console, "step")
+    assert (step["status"], "app /shop" in step["summary"]) == ("skipped", True)
+    summary = console.end()
+    assert summary is not None
+    assert summary.outcome is Outcome.OK
+
+
 def test_a_required_reason_is_demanded_and_recorded(site: Path, open_console: Open) -> None:
     site.write_text(SITE + "require_reason: true\n")
     console = open_console()
