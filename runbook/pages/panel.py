@@ -10,6 +10,7 @@ import ipywidgets
 
 from runbook.pages import markup
 from runbook.pages.connection import ConnectionWarning
+from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.pages.widgets import button, row, set_visible
@@ -37,7 +38,10 @@ class SessionPanel:
         self.approve = button(texts.approve, partial(self._answer_question, True), texts.approve, "danger")
         self.refuse = button(texts.refuse, partial(self._answer_question, False), texts.refuse)
         self._dismiss = button(texts.close, self.dismiss, texts.close)
-        self.widget = ipywidgets.VBox([self.message, row(self.reason, self.approve, self.refuse, self._dismiss)])
+        self._anchor = ScrollAnchor()
+        self._revealed: GateRequest | ActionRun | None = None
+        buttons = row(self.reason, self.approve, self.refuse, self._dismiss)
+        self.widget = ipywidgets.VBox([self.message, buttons, self._anchor])
         self.widget.add_class("rc-panel")
         self.actions, self.ended = ipywidgets.HTML(), ipywidgets.HTML()
         title = ipywidgets.HTML(markup.section(texts.actions))
@@ -46,7 +50,10 @@ class SessionPanel:
         self.end_button = button(texts.end, self._on_end, texts.end)
 
     def show(self) -> None:
-        """Update all widgets from the session: the question, running action or last result, the log, and the end."""
+        """Update all widgets from the session: the question, running action or last result, the log, and the end.
+
+        A new question, action or result is scrolled into view.
+        """
         session = self._session
         with self._lock:
             question = session.gate.question
@@ -64,6 +71,10 @@ class SessionPanel:
             self.actions.value = markup.log(session.runs, self._texts)
             self.ended.value = markup.summary(session.summary, self._texts) if session.summary else ""
             self.end_button.disabled = session.closed
+            shown = question or run
+            if shown is not None and shown is not self._revealed:
+                self._anchor.reveal()
+            self._revealed = shown
 
     def keep(self, run: ActionRun | None) -> None:
         """Set the action whose result stays visible until it is dismissed, or until another one begins."""

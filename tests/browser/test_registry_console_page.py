@@ -19,6 +19,8 @@ from runbook.records import journal, record
 from runbook.records.verification import verify
 from tests.support.browser.contrast import CONTRASTS
 from tests.support.browser.jupyterlab import JupyterLab, run_all
+from tests.support.doubles.http_server import Loopback
+from tests.support.doubles.marathon import FakeMarathon
 from tests.support.hosts import loopback as fleet
 from tests.support.programs.registry import DOCKER_MANIFEST, Pusher, Running, layer, program, running
 from tests.support.running.console_server import Console, serving, serving_page, site
@@ -281,6 +283,46 @@ def test_the_page_can_be_used_by_keyboard(shop: Pusher, page: Page) -> None:
     page.get_by_label("Tags").focus()
     page.keyboard.press("ArrowDown")
     expect(page.get_by_role("button", name="Delete…")).to_be_visible()
+
+
+def test_read_again_shows_a_new_tag_of_the_open_repository(shop: Pusher, page: Page) -> None:
+    shop.image("web/growing", "1.0", (BASE,))
+    press(page, "Read again")
+    choose(page, "web/growing", "1.0")
+    shop.image("web/growing", "2.0", (BASE, layer("new")))
+    press(page, "Read again")
+    expect(page.get_by_label("Tags").locator("option")).to_contain_text(["2.0", "1.0"])
+    expect(page.get_by_role("heading", name="1.0", exact=True)).to_be_visible()
+    pushed = shop.image("web/growing", "3.0", (BASE, layer("newer")))
+    page.get_by_label("Search", exact=True).fill("web/growing:3")
+    page.get_by_label("Repositories").select_option("web/growing:3.0")
+    expect(page.get_by_text(pushed["digest"])).to_be_visible()
+
+
+def test_the_question_names_the_app_whose_tag_moves(
+    shop: Pusher, registry: Running, ssh: str, browser: Browser, tmp_path: Path
+) -> None:
+    marathon, port = FakeMarathon(), port_of(registry)
+    marathon.put({"id": "/shop", "container": {"docker": {"image": f"127.0.0.1:{port}/web/shop:stable"}}})
+    with Loopback(marathon.reply) as api:
+        more = (
+            f"marathon: {{http_port: {api.port}}}\nmesos: {{master: {{allow_even: true}}, slave: {{ports: '[3-4]'}}}}\n"
+        )
+        parameters = site(port, ssh + more).replace("docker,", "docker, mesos_master, mesos_slave, marathon,")
+        (tmp_path / "site.yml").write_text(parameters)
+        with (
+            serving_page("console", tmp_path, Path("site.yml"), "apply") as console,
+            opened_page(console, browser) as page,
+        ):
+            page.set_viewport_size({"width": 1280, "height": 600})
+            choose(page, "web/shop", "1.0")
+            press(page, "Tag…")
+            page.get_by_label("Tag", exact=True).fill("stable")
+            press(page, "Tag it…")
+            expect(page.get_by_role("heading", name="the tag is used by app /shop")).to_be_in_viewport(ratio=0.9)
+            expect(page.get_by_role("button", name="Refuse")).to_be_in_viewport(ratio=0.9)
+            press(page, "Refuse")
+            expect(page.locator(".rc-log")).to_contain_text("skipped")
 
 
 def test_content_of_the_registry_is_not_executed(registry: Running, page: Page) -> None:

@@ -43,7 +43,9 @@ def repository_heading(content: RepositoryContent | None, reading: bool) -> Mark
     """Return HTML with the repository's name and its numbers of tags and of read manifests; without one, a prompt."""
     if content is None:
         return section("Tags") + quiet("Select a repository.")
-    text = "reading …" if reading and not content.tags else plural(len(content.tags), "tag")
+    if content.listed_at is None:
+        return section(mono(content.name)) + quiet("reading …" if reading else "could not read the tags")
+    text = f"{plural(len(content.tags), 'tag')}, read at {content.listed_at:%H:%M:%S} UTC"
     if len(content.manifests) < len(content.tags):
         text += f"; {len(content.manifests):,} of them compared{' so far' if reading else ''}"
     return section(mono(content.name)) + quiet(text)

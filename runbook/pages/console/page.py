@@ -23,6 +23,7 @@ from runbook.pages.console.search import RESULTS, CatalogIndex, SearchQuery, Sea
 from runbook.pages.markup import error as error_message
 from runbook.pages.markup import heading, style
 from runbook.pages.panel import SessionPanel
+from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import PagedList, button, row, set_visible
 from runbook.pages.workers import CancelToken, Worker
@@ -82,7 +83,7 @@ class ConsolePage:
             description="Search", placeholder="name, name:tag or name@sha256:…", continuous_update=True
         ).add_class("rc-search")
         self._search.observe(lambda change: self._schedule_search(change["new"], DEBOUNCE), "value")
-        self._reload = button("Read again", self._read_catalog, "read the catalog again")
+        self._reload = button("Read again", self._read_again, "read the catalog and the tags again")
         self._state, self._error = ipywidgets.HTML(), ipywidgets.HTML()
         self._results: PagedList[SearchResult] = PagedList(
             "Repositories", REPOSITORIES, self._lock, str, self._on_select_result
@@ -105,8 +106,9 @@ class ConsolePage:
         self._form_error = ipywidgets.HTML()
         submit = button("Tag it…", self._on_retag, "show what would change, and ask")
         cancel = button("Cancel", lambda: set_visible(False, self._form), "close this form")
+        self._form_anchor = ScrollAnchor()
         self._form = ipywidgets.VBox(
-            [self._target_repository, self._target_tag, self._form_error, row(submit, cancel)]
+            [self._target_repository, self._target_tag, self._form_error, row(submit, cancel), self._form_anchor]
         ).add_class("rc-panel")
 
     def _arrange_widgets(self) -> ipywidgets.VBox:
@@ -153,6 +155,13 @@ class ConsolePage:
     def _read_catalog(self) -> None:
         self._catalog_worker.submit(self._index.read)
 
+    def _read_again(self) -> None:
+        """Read the catalog and the open repository again. The selected tag stays selected if it still exists."""
+        with self._lock:
+            if self._content is not None:
+                self._open_repository(self._content.name, self._tag)
+        self._read_catalog()
+
     def _on_catalog_change(self) -> None:
         with self._lock:
             self._error.value = error_message(self._index.state.error)
@@ -196,11 +205,9 @@ class ConsolePage:
             self._state.value = markup.catalog(self._index.state, summary)
 
     def _on_select_result(self, result: SearchResult) -> None:
-        """Open the repository of a search result. If it is open already, only select the result's tag, if any."""
-        if self._content is None or self._content.name != result.repository:
+        """Open the repository of a search result. A tag is always read anew: the search may know a later push."""
+        if self._content is None or self._content.name != result.repository or result.reference is not None:
             self._open_repository(result.repository, result.reference)
-        elif result.reference is not None:
-            self._select_tag(result.reference)
 
     # the selected repository
 
@@ -230,9 +237,11 @@ class ConsolePage:
         """Read a repository into `content`, beginning with the visible tags, and show it or the error."""
         reader = RepositoryReader(self._registry, content, token, partial(self._on_content_change, content))
         try:
-            if not content.listed:
+            if content.listed_at is None:
                 reader.read_tags()
                 with self._lock:
+                    if content is not self._content:
+                        return
                     if self._tag is not None and ":" in self._tag:  # a digest is shown before the tags
                         content.tags = (self._tag, *content.tags)
                         self._on_content_change(content)
@@ -270,9 +279,11 @@ class ConsolePage:
         """Redraw the heading and the selected image, and show and enable only the widgets that apply."""
         content, tag = self._content, self._tag
         self._repository_heading.value = markup.repository_heading(content, self._reading)
+        if content is None or content.listed_at is None:
+            tag = None
         self._image.value = markup.image(content, tag) if content is not None and tag is not None else ""
         set_visible(content is not None, self._columns, self._tags.select, self._tags.pager)
-        set_visible(content is not None and tag is not None, self._actions)
+        set_visible(tag is not None, self._actions)
         self._enable_widgets()
 
     # actions
@@ -329,6 +340,7 @@ class ConsolePage:
                 self._form_error.value = ""
                 set_visible(True, self._form)
                 self._panel.dismiss()
+                self._form_anchor.reveal()
 
     # the session
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from runbook.errors import RunbookError
@@ -40,8 +41,8 @@ class RepositoryContent:
     """
 
     name: str
-    listed: bool = False
-    """Whether the tags were read."""
+    listed_at: datetime | None = None
+    """When the tags were read (UTC); None if they are unknown."""
     tags: tuple[str, ...] = ()
     manifests: dict[str, Manifest] = field(default_factory=dict)  # by tag
     configs: dict[str, ImageConfig] = field(default_factory=dict)  # by digest of the manifest
@@ -90,7 +91,7 @@ class RepositoryReader:
         """Read the names of the tags into the content. Raises the errors of the registry."""
         tags = newest_first(self._registry.tags(self._content.name, missing_ok=True))
         self._token.check()
-        self._content.tags, self._content.listed = tags, True
+        self._content.tags, self._content.listed_at = tags, datetime.now(UTC)
         self._changed()
 
     def read_images(self, tags: Sequence[str]) -> None:

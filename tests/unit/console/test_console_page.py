@@ -261,6 +261,27 @@ def test_a_repository_shows_its_tags_and_equal_images(shop: FakeRegistry, open_p
     assert "3 tags" in page._repository_heading.value
 
 
+def test_a_tag_that_a_search_finds_is_read_in_the_open_repository(shop: FakeRegistry, open_page: Open) -> None:
+    page = open_page()
+    select(page, "web/shop")
+    shop.push("web/shop", "2.0", "base", "three")
+    select(page, "web/shop:2.0")
+    assert shop.content["web/shop"]["2.0"].digest in page._image.value
+
+
+def test_tags_that_cannot_be_read_are_not_counted(shop: FakeRegistry, open_page: Open) -> None:
+    def down(request: str) -> None:
+        raise EndpointUnreachable("registry: connection refused", "start it")
+
+    page = open_page()
+    select(page, "web/shop", "1.0")
+    shop.before = down
+    press(page._reload)
+    assert page.wait_idle()
+    assert "could not read the tags" in page._repository_heading.value
+    assert (page._tags.select.options, page._image.value) == ((), "")
+
+
 def test_layers_show_which_tags_share_them(shop: FakeRegistry, open_page: Open) -> None:
     shop.commands = ("ADD rootfs.tar /", "RUN make")
     page = open_page()
