@@ -87,6 +87,7 @@ _STATES = {
         "waiting",
         "deploying",
         "outdated",
+        "keeps dying",
         "health unknown",
         "recovering",
         "knows no leader",

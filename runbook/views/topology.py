@@ -8,11 +8,11 @@ all roles, it also shows which of them work; more than MANY hosts are then drawn
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from html import escape
 
-from runbook._util.wording import first
+from runbook._util.wording import first, plural
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd
@@ -104,19 +104,21 @@ def topology(site: Site, states: States | None = None) -> str:
 
 
 def _draw_service(site: Site, role: Role, states: States) -> str:
-    """Return the SVG box of a role with its hosts. With `states`, name the first failed host instead, if any."""
+    """Return the SVG box of a role with its hosts. With `states`, name only the hosts in the worst state."""
     facts = ROLES[role]
     left, top, width = facts.box
     hosts = site.having(role)
-    names = ", ".join(host.name for host in hosts)
-    where = names if len(names) * 6.6 < width - 24 else f"{len(hosts)} hosts"
-    kind = "quiet"
-    if states:
-        bad = [host.name for host in hosts if mark_of(states[host.name, role]).tone is Tone.BAD]
-        where = f"{Tone.BAD.symbol} {first(bad, 1)}" if bad else f"{Tone.GOOD.symbol} {where}"
-        kind = "alarm" if bad else kind
-        if not bad and any(mark_of(states[host.name, role]).tone is not Tone.GOOD for host in hosts):
-            where = f"{Tone.QUIET.symbol}{where[1:]}"
+    tones = {host.name: mark_of(states[host.name, role]).tone for host in hosts} if states else {}
+    worst = _select_worst(tones.values())
+    named = [host.name for host in hosts if tones.get(host.name) is worst]
+    where = ", ".join(named)
+    if worst is Tone.BAD:
+        where = first(named, 1)
+    elif len(where) * 6.6 >= width - 24:
+        where = plural(len(named), "host")
+    if worst is not None:
+        where = f"{worst.symbol} {where}"
+    kind = "alarm" if worst is Tone.BAD else "quiet"
     return (
         f'<g><rect x="{left}" y="{top}" width="{width}" height="{BOX_HEIGHT}" rx="8" fill="{facts.colour}" '
         f'fill-opacity=".13" stroke="{facts.colour}" stroke-width="1.5"/>'
@@ -239,7 +241,10 @@ def _draw_cards(site: Site, top: int, states: States) -> tuple[list[str], int]:
 
 def _find_worst_tone(host: HostParameters, states: States) -> Tone | None:
     """Return the tone of the worst state on a host; None without states."""
-    tones = {mark_of(states[host.name, role]).tone for role in host.roles} if states else set()
+    return _select_worst({mark_of(states[host.name, role]).tone for role in host.roles} if states else ())
+
+
+def _select_worst(tones: Collection[Tone]) -> Tone | None:
     return next((tone for tone in (Tone.BAD, Tone.WARNING, Tone.QUIET, Tone.GOOD) if tone in tones), None)
 
 

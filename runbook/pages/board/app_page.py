@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from importlib.resources import files
 from typing import Any, cast
@@ -13,7 +14,8 @@ import ipywidgets
 import traitlets
 from markupsafe import Markup
 
-from runbook.pages.board import markup, rows
+from runbook.errors import RunbookError
+from runbook.pages.board import markup, readers, rows
 from runbook.pages.board.actions import KillTask, Restart, Scale
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.output import ReadOutput, Stream
@@ -31,6 +33,17 @@ from runbook.services.marathon.definitions import field_values
 from runbook.services.marathon.model import DEFINITION
 from runbook.site import Site
 from runbook.steps.api import ApiStep
+
+MOST_INSTANCES = 100_000
+"""The highest number of instances that the page accepts."""
+
+
+@dataclass(frozen=True)
+class _Sandbox:
+    """The host that has the output of a task, and the secrets to mask in it."""
+
+    host: str
+    secrets: set[str]
 
 
 class OutputView(anywidget.AnyWidget):
@@ -63,13 +76,17 @@ class AppPage:
         """The id of the shown app."""
         self._app_source: Source[tuple[Mapping[str, Any], Sequence[Row]]] | None = None
         self._output_source: Source[str] | None = None
+        self._sandboxes: dict[str, _Sandbox] = {}
+        """Those of the listed tasks, and that of the selected one, which Marathon no longer lists once it has ended."""
+        self._instances: int | None = None
         self._create_widgets(labels)
         self._show_nothing()
 
     def _create_widgets(self, labels: Labels) -> None:
         """Create the widgets as attributes, and arrange them in `widget`."""
         self._heading, self._definition, self._error = ipywidgets.HTML(), ipywidgets.HTML(), ipywidgets.HTML()
-        self._number = ipywidgets.BoundedIntText(description=labels("number"), min=0, max=100_000)
+        self._number = ipywidgets.IntText(description=labels("number"))  # one with bounds would turn -3 into 0
+        self._number_error, self._task_note = ipywidgets.HTML(), ipywidgets.HTML()
         self._number.add_class("bd-instances")
         self._buttons = (
             button(labels("scale"), self._on_scale, labels("scale")),
@@ -90,7 +107,7 @@ class AppPage:
             searchable=False,
         )
         self.fit = DataTable(labels("fit"), rows.fit_columns(labels), labels, self._lock, sort=0)
-        self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._output])
+        self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._task_note, self._output])
         self._log.add_class("bd-output")
         fit = ipywidgets.VBox([markup.title(labels("fit")), self.fit]).add_class("bd-half")
         definition = ipywidgets.VBox([markup.title(labels("definition")), self._definition]).add_class("bd-half")
@@ -98,6 +115,7 @@ class AppPage:
         self._parts = ipywidgets.VBox(
             [
                 row(self._number, *self._buttons, close),
+                self._number_error,
                 self._error,
                 self.tasks,
                 self._log,
@@ -112,6 +130,9 @@ class AppPage:
         with self._lock:
             self.name, self._number.disabled = name, True
             markup.put(self._heading, _render_title(name, badge("", self._labels("reading"))))
+            self._sandboxes, self._instances = {}, None
+            for html in (self._definition, self._error, self._number_error):
+                markup.put(html, "")
             self.tasks.select(None)
             self.tasks.fill(())
             self.fit.fill(())
@@ -173,34 +194,49 @@ class AppPage:
             if reading.data is None:
                 return
             app, fit = reading.data
-            state = rows.app_state(app)
+            is_dying = bool(readers.list_dying([app], self._mesos()))
+            state = "unknown" if reading.error else rows.app_state(app, dying=is_dying)
             markup.put(self._heading, _render_title(app["id"], badge(state)))
-            if self._number.disabled:  # until the first answer
-                self._number.value, self._number.disabled = app["instances"], False
+            if app["instances"] != self._instances:  # otherwise the field keeps what the user has typed
+                self._number.value = self._instances = app["instances"]
+                self._number.disabled = False
+            self._remember_sandboxes(app)
+            self._show_task_end()
             self.tasks.fill(rows.instance_rows(app["tasks"], self._names))
             self.fit.fill(fit)
             markup.put(self._definition, _render_definition(app))
 
     # the output of a task
 
+    def _remember_sandboxes(self, app: Mapping[str, Any]) -> None:
+        """Store the sandbox of each task of the app. Of the ended tasks, keep only that of the selected one."""
+        self._sandboxes = {task: sandbox for task, sandbox in self._sandboxes.items() if task == self.tasks.selected}
+        names, secrets = self._names, list_secrets(app.get("env") or {})
+        for task in app["tasks"]:
+            earlier = task.get(DEFINITION) or {}  # a task of an earlier version has that environment
+            host = names.get(task["host"], task["host"])
+            self._sandboxes[task["id"]] = _Sandbox(host, secrets | list_secrets(earlier.get("env") or {}))
+
+    def _show_task_end(self) -> None:
+        """If the selected task has ended, show a note in place of the button that kills it."""
+        task, data = self.tasks.selected, self._app_source.reading.data if self._app_source else None
+        has_ended = task is not None and data is not None and all(item["id"] != task for item in data[0]["tasks"])
+        markup.put(self._task_note, quiet(self._labels("task_ended", task)) if has_ended else "")
+        set_visible(not has_ended, self._kill)
+
     def _follow_output(self) -> None:
         """Stop the thread that reads a task's output, and start one for the selected task, if any."""
         with self._lock:
             before, self._output_source = self._output_source, None
             task = self.tasks.selected
-            data = self._app_source.reading.data if self._app_source else None
-            app: Mapping[str, Any] = data[0] if data else {"tasks": ()}
-            listed = next((item for item in app["tasks"] if item["id"] == task), None)
-            if task is not None and listed is not None:
-                host = self._names.get(listed["host"], listed["host"])
-                earlier = listed.get(DEFINITION) or {}  # a task of an earlier version has that environment
-                secrets = list_secrets(app.get("env") or {}) | list_secrets(earlier.get("env") or {})
+            set_visible(task in self._sandboxes, self._log)
+            self._show_task_end()
+            if task is not None and (sandbox := self._sandboxes.get(task)):
                 stream = cast(Stream, self._stream.value)
-                read = partial(self._read_tail, host, task, stream, secrets)
+                read = partial(self._read_tail, sandbox.host, task, stream, sandbox.secrets)
                 self._output.text = self._labels("reading")
                 self._output_source = Source(f"output {task}", read, 2.0, self._on_output)
                 self._following.description = self._labels("stop")
-                set_visible(True, self._log)
                 self._output_source.start()
         if before is not None:
             before.close()
@@ -228,8 +264,15 @@ class AppPage:
     # actions
 
     def _on_scale(self) -> None:
-        if self.name is not None:
-            self._start(Scale(self._site, self.name, self._number.value))
+        """Start the action that scales the app, or show why the number is invalid."""
+        instances, error = self._number.value, None
+        if not 0 <= instances <= MOST_INSTANCES:
+            hint = self._labels("number_range", f"{MOST_INSTANCES:,}")
+            error = RunbookError(self._labels("bad_number", instances), hint)
+        with self._lock:
+            markup.put(self._number_error, error_message(error))
+        if self.name is not None and self._instances is not None and error is None:
+            self._start(Scale(self._site, self.name, instances))
 
     def _on_restart(self) -> None:
         if self.name is not None:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.state import MesosState, ProgressSample
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import TaskRecord
 from runbook.views import plots
@@ -51,6 +53,20 @@ def instances(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Ch
         counts[hosts.get(task.slave_id, "?")][task.name if task.name in coloured_apps else _OTHERS] += 1
     fullest = sorted(counts, key=lambda host: -counts[host].total())[: FEW if len(counts) <= FEW else FEW // 2]
     return plots.stacked_rows(labels("instances_chart"), {host: counts[host] for host in sorted(fullest)})
+
+
+def sample_progress(
+    earlier: Iterable[ProgressSample], apps: Iterable[Mapping[str, Any]], now: float
+) -> list[ProgressSample]:
+    """Return a sample for each app that is deploying, and for each app in the chart whose numbers have changed.
+
+    A deployment ends between two readings, so its last sample is not its result. A deleted app drops to 0.
+    """
+    last = {app: (running, wanted) for _, app, running, wanted in earlier}
+    listed = list(map(MarathonApp.of, apps))
+    deploying = {app.id for app in listed if app.deployments}
+    counts = dict.fromkeys(last, (0, 0)) | {app.id: (app.running, app.instances) for app in listed}
+    return [(now, app, *count) for app, count in counts.items() if app in deploying or last.get(app, count) != count]
 
 
 def progress(samples: Sequence[ProgressSample], labels: Labels) -> Chart:

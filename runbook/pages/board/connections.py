@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
+from contextlib import ExitStack
+from functools import cache
 from typing import Any, cast
 
 from runbook.causes.diagnosis import Diagnosis
@@ -69,14 +71,17 @@ def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
 
 
 def _create_registry_source(site: Site, changed: Changed) -> Source[Any]:
-    """Return a source, not yet started, that reads the registry's repositories every two minutes."""
+    """Return a source, not yet started, that reads the registry's repositories every two minutes, and probes it."""
     from runbook.services.registry import Registry
 
     def read(publish: Callable[[Any], None]) -> None:
         with Registry.of(site) as registry:  # its secrets are resolved here: without them, only this source fails
-            readers.registry_repositories(registry, publish)
+            readers.registry_repositories(registry, publish, gradually=not source.has_read)
 
-    return Source("registry", read, 120.0, changed)
+    opened = ExitStack()
+    connect = cache(lambda: opened.enter_context(Registry.of(site)))
+    source: Source[Any] = Source("registry", read, 120.0, changed, release=opened.close, probe=lambda: connect().ping())
+    return source
 
 
 def _diagnose_cluster(site: Site) -> Diagnosis:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from runbook.causes.diagnosis import Diagnosis
+from runbook.findings import DEAD_HOST_ID
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import Containers, MarathonState, MastersState, MemberState, MesosState, RegistryState
 from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
@@ -22,15 +24,23 @@ class ClusterReadings:
     marathon: Reading[MarathonState] = field(default_factory=Reading)
     containers: Reading[Containers] = field(default_factory=Reading)
     registry: Reading[RegistryState] = field(default_factory=Reading)
+    causes: Reading[Diagnosis] = field(default_factory=Reading)
 
 
 def node_states(site: Site, readings: ClusterReadings) -> Mapping[tuple[str, Role], str]:
     """Return the state of each role of each host, by host name and role: `leader`, `active`, `no answer`, ….
 
-    A role is `unknown` until its source has data, and while its source fails.
+    A role is `unknown` until its source has data, and while its source fails. On a host that the diagnosis has found
+    dead, it is `unreachable` instead. So is the slave there, which Mesos still lists as active for a while.
     """
     states = {**dict(_list_member_and_master_states(readings)), **dict(_list_workload_states(site, readings))}
-    return {(host.name, role): states.get((host.name, role), UNKNOWN) for host in site.hosts for role in host.roles}
+    dead = {finding.subject for finding in readings.causes.current or () if finding.id == DEAD_HOST_ID}
+
+    def judge(host: str, role: Role) -> str:
+        state = states.get((host, role), UNKNOWN)
+        return "unreachable" if host in dead and state in (UNKNOWN, "active") else state
+
+    return {(host.name, role): judge(host.name, role) for host in site.hosts for role in host.roles}
 
 
 def _list_member_and_master_states(readings: ClusterReadings) -> Iterator[tuple[tuple[str, Role], str]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
 import ipywidgets
@@ -11,14 +12,13 @@ from markupsafe import Markup
 
 from runbook._util.wording import duration
 from runbook.causes.diagnosis import Diagnosis
-from runbook.findings import Findings
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MarathonState, MastersState, MemberState, WaitingApp
 from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
 from runbook.services.overview.daemon_states import failure_state, instance_state, master_state
-from runbook.views.marks import MARKS, UNFINISHED
+from runbook.views.marks import MARKS, UNFINISHED, mark_of
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
 _CAUSES = 5
@@ -35,17 +35,24 @@ def put(widget: ipywidgets.HTML, content: str) -> None:
         widget.value = content
 
 
-def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float, labels: Labels) -> Markup:
-    """Return a line with each source: whether it answers, and how old its data is. `now`: seconds since 1970."""
+def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float | None, labels: Labels) -> Markup:
+    """Return a line with each source: whether it answers, and how old its data is.
+
+    `now` is in seconds since 1970. It is None once the sources are closed, because no age would stay true.
+    """
     return Markup('<div class="bd-sources" role="status">{}</div>').format(
         Markup("").join(_render_source(name, reading, now, labels) for name, reading in readings)
     )
 
 
-def _render_source(name: str, reading: Reading[Any], now: float, labels: Labels) -> Markup:
-    """Return HTML for one source: its status mark, its name, and the age of its data."""
-    age = reading.age(now)
-    if reading.error is not None:
+def _render_source(name: str, reading: Reading[Any], now: float | None, labels: Labels) -> Markup:
+    """Return HTML for one source: its status mark, its name, and the age of its data or, at the end, its time."""
+    age = None if now is None else reading.age(now)
+    if now is None:
+        mark, note = MARKS["unknown"], labels("no_data")
+        if reading.read_at is not None:
+            note = labels("read_until", f"{datetime.fromtimestamp(reading.read_at, UTC):%H:%M:%S}")
+    elif reading.error is not None:
         mark = MARKS["failed"]
         note = labels("no_data") if age is None else labels("last_data", _format_age(age))
     elif age is None:
@@ -80,7 +87,11 @@ def causes(diagnosis: Diagnosis, labels: Labels) -> Markup:
     roots = diagnosis.findings("").items[: min(len(diagnosis.roots), _CAUSES)]
     if not roots:
         return Markup("")
-    return Markup(Findings(labels("causes"), roots)._repr_html_())
+    rows = [
+        (root.subject, badge("", root.cause, mark_of(root.severity)), root.evidence, root.way_out) for root in roots
+    ]
+    head = [labels(name) for name in ("where", "cause", "evidence", "hint")]
+    return Markup('<div class="bd-causes">{}{}</div>').format(heading(labels("causes")), table(head, rows))
 
 
 def heading(text: str) -> Markup:

@@ -16,7 +16,7 @@ from typing import Any
 
 import ipywidgets
 
-from runbook.pages.board import markup, rows
+from runbook.pages.board import charts, markup, rows
 from runbook.pages.board.actions import RollBack
 from runbook.pages.board.app_page import AppPage
 from runbook.pages.board.charts_view import ChartsView
@@ -32,7 +32,6 @@ from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import button, row, set_visible
 from runbook.remote.modes import Mode
-from runbook.services.marathon.model import MarathonApp
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 from runbook.views.topology import topology
@@ -202,7 +201,10 @@ class BoardPage:
                 self._sources[name].refresh()
 
     def _paint_until_closed(self) -> None:
-        """Repaint the changed sources whenever woken, and at least every `TICK` seconds, until `stop`."""
+        """Repaint the changed sources whenever woken, and at least every `TICK` seconds, until `stop`.
+
+        Then remove the marks that claim a current state.
+        """
         while not self._closed.is_set():
             self._wake.wait(TICK)
             self._wake.clear()
@@ -211,6 +213,9 @@ class BoardPage:
                 names.add(self._changed.pop())
             self._paint_sources(names)
             self._closed.wait(PAUSE)
+        last = ((self._labels(name), source.reading) for name, source in self._sources.items())
+        self._show_html("ages", markup.sources(last, None, self._labels))
+        self._show_html("topology", topology(self._site))
 
     def _paint_sources(self, names: set[str]) -> None:
         """Show the named sources' data and the topology that follows from it, and every source's age and error."""
@@ -252,10 +257,8 @@ class BoardPage:
                 self.repositories.fill(rows.repository_rows(data))
 
     def _paint_marathon(self, data: MarathonState) -> None:
-        """Show Marathon's apps, deployments, instances and queue. Add a progress sample for each deploying app."""
-        now = time.time()
-        apps = map(MarathonApp.of, data.apps)
-        self._samples.extend((now, app.id, app.running, app.instances) for app in apps if app.deployments)
+        """Show Marathon's apps, deployments, instances and queue. Add the samples of progress."""
+        self._samples.extend(charts.sample_progress(self._samples, data.apps, time.time()))
         self.apps.fill(rows.app_rows(data))
         self.deployments.fill(rows.deployment_rows(data))
         with self._lock:

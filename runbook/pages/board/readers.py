@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -30,7 +31,8 @@ from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.waiting import summary
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.rules.scheduling import find_dying_apps
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import names_of_slaves
@@ -74,10 +76,10 @@ def zookeeper_members(site: Site) -> Sequence[MemberState]:
 
 def mesos_masters(site: Site, masters: Masters) -> MastersState:
     """Ask each master, and ZooKeeper for the replicas of the registry's log."""
-    views, replicas = masters.views(), None
+    views, election = masters.views(), None
     with suppress(ServiceError), session_of(site, timeout=5.0) as zookeeper:
-        replicas = len(read_election(zookeeper, site.mesos.zk_path).replicas)
-    return MastersState(views, replicas, site.quorum)
+        election = read_election(zookeeper, site.mesos.zk_path)
+    return MastersState(views, None if election is None else len(election.replicas), site.quorum, election)
 
 
 def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:
@@ -94,7 +96,7 @@ def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:
 def marathon_state(
     marathon: Marathon, mesos: Callable[[], MesosState | None], site: Site | None = None
 ) -> MarathonState:
-    """Read apps, deployments and queue. `mesos` returns the last state of Mesos, which explains why apps wait.
+    """Read apps, deployments and queue. `mesos` returns the last state of Mesos, which shows why apps wait or die.
 
     With `site`, the leader is recognised under any name.
     """
@@ -102,7 +104,17 @@ def marathon_state(
 
     apps, queue = marathon.apps_with_tasks(), marathon.queue()
     waiting = list(_explain_queue(marathon, queue, mesos())) if queue else []
-    return MarathonState(views_of(site, marathon) if site else marathon.views(), apps, marathon.deployments(), waiting)
+    views = views_of(site, marathon) if site else marathon.views()
+    return MarathonState(views, apps, marathon.deployments(), waiting, list_dying(apps, mesos()))
+
+
+def list_dying(apps: Sequence[Mapping[str, Any]], mesos: MesosState | None) -> frozenset[str]:
+    """Return the ids of the apps whose tasks keep dying. Without the state of Mesos, none is known."""
+    if mesos is None:
+        return frozenset()
+    return frozenset(
+        app.id for app, _ in find_dying_apps(map(MarathonApp.of, apps), lambda: mesos.cluster, time.time())
+    )
 
 
 def _explain_queue(
@@ -170,15 +182,19 @@ def docker_containers(hosts: Hosts) -> Containers:
     return Containers(container_records(answers), problems(answers), frozenset(unreachable))
 
 
-def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -> None:
-    """Publish the names of all repositories, then the details of the first `REPOSITORIES` as they are read."""
+def registry_repositories(registry: Registry, publish: Publish[RegistryState], *, gradually: bool = True) -> None:
+    """Publish all repositories, with the details of the first `REPOSITORIES`.
+
+    `gradually`: also publish the names first, and then the details as they are read.
+    """
     records = {name: RepositoryRecord(name) for name in registry.repositories()}
-    publish(tuple(records.values()))
+    if gradually:
+        publish(tuple(records.values()))
     progress = Throttle(1.0)
     for name in list(records)[:REPOSITORIES]:
         with suppress(ServiceError):  # deleted meanwhile, or damaged: its details stay unknown
             records[name] = _read_repository(registry, name)
-        if progress():
+        if gradually and progress():
             publish(tuple(records.values()))
     publish(tuple(records.values()))
 

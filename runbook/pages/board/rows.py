@@ -21,6 +21,7 @@ from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.tables import task_place
 from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import SlaveRecord
+from runbook.services.overview.parts import DYING
 from runbook.site.ports import PortRanges
 
 MB = 1 << 20
@@ -67,8 +68,8 @@ def _build_slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, 
         host_name(slave, names),
         mesos.state_of(slave),
         _build_share(used.cpus, total.cpus, number),
-        _build_share(used.mem, total.mem, megabytes),
-        _build_share(used.disk, total.disk, megabytes),
+        _build_megabytes_share(used.mem, total.mem),
+        _build_megabytes_share(used.disk, total.disk),
         _build_share(len(used.ports), len(total.ports), _format_count),
         tasks,
         slave.reregistered_time or slave.registered_time,
@@ -77,6 +78,13 @@ def _build_slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, 
 
 def _build_share(used: float, total: float, show: Callable[[float], str]) -> Share:
     return Share(used / total if total else 0.0, f"{show(used)} / {show(total)}")
+
+
+def _build_megabytes_share(used: float, total: float) -> Share:
+    """Return a share of memory or disk with both amounts in one unit: GB if that is exact for both, else MB."""
+    if all(megabytes(amount).endswith("GB") for amount in (used, total)):
+        return _build_share(used, total, megabytes)
+    return _build_share(used, total, lambda amount: f"{number(amount)} MB")
 
 
 # tasks
@@ -144,7 +152,7 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
         (
             app.id,
             app.id,
-            app_state(app, app.id in waiting),
+            app_state(app, app.id in waiting, dying=app.id in marathon.dying),
             app.instances,
             app.running,
             app.healthy if app.health_checks else None,
@@ -155,8 +163,10 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
     ]
 
 
-def app_state(app: AnyApp, waiting: bool = False) -> str:
+def app_state(app: AnyApp, waiting: bool = False, *, dying: bool = False) -> str:
     """Return an app's state as `runbook status` names it; `waiting` instead of `running` if it is in the queue."""
+    if dying:
+        return DYING
     state = completeness.app_state(app)
     return "waiting" if waiting and state == "running" else state
 

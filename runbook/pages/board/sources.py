@@ -18,10 +18,12 @@ from runbook.pages.workers import Superseded, explained
 
 Data = TypeVar("Data")
 
-LONGEST_PAUSE = 60.0
-"""Maximum number of seconds between two attempts after errors."""
+LONGEST_PAUSE = 15.0
+"""Maximum number of seconds between two attempts after errors. Longer pauses would hide the end of an election."""
 SHORTEST_PAUSE = 0.2
 """Minimum number of seconds between two readings, however often `refresh` is called."""
+PROBE_INTERVAL = 5.0
+"""Seconds between two probes of a source that is read rarely."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,8 @@ class Source(Generic[Data]):
     `read` is called with a function that publishes data, which it may call more than once; a stream publishes for as
     long as its connection lasts. `changed` is called with the source after each change of `reading`. `interrupt` is
     called by `close` to end the current request; `release` closes the connections at the end of the thread.
+
+    `probe` is a cheap request that raises an error if the system is down. It is sent between the readings.
     """
 
     def __init__(
@@ -61,10 +65,14 @@ class Source(Generic[Data]):
         changed: Callable[[Source[Data]], None],
         interrupt: Callable[[], None] = lambda: None,
         release: Callable[[], None] = lambda: None,
+        probe: Callable[[], None] | None = None,
     ) -> None:
         self.name, self.interval = name, interval
         self.reading: Reading[Data] = Reading()
-        self._read, self._changed = read, changed
+        self.has_read = False
+        """Whether a reading has ended without an error. Until then, the data may be a part only."""
+        self._read, self._changed, self._probe = read, changed, probe
+        self._has_tried = threading.Event()
         self._interrupt, self._release = interrupt, release
         self._wake, self._closed = threading.Event(), threading.Event()
         self._thread = threading.Thread(target=self._poll_until_closed, name=f"board {name}", daemon=True)
@@ -76,6 +84,10 @@ class Source(Generic[Data]):
     def refresh(self) -> None:
         """Read again at once, or as soon as the current reading has ended."""
         self._wake.set()
+
+    def await_first_attempt(self, seconds: float) -> None:
+        """Wait until the first reading has ended or failed, but no longer than `seconds`."""
+        self._has_tried.wait(seconds)
 
     def close(self) -> None:
         """Stop reading. The thread ends at once, or when the current request has ended."""
@@ -103,17 +115,24 @@ class Source(Generic[Data]):
 
     def _poll_until_closed(self) -> None:
         """Read and publish until `close`, then release the connections. Double the pause after each error."""
-        pause = self.interval
+        pause = usual = PROBE_INTERVAL if self._probe else self.interval
+        next_reading = 0.0
         while not self._closed.is_set():
+            is_due = self._wake.is_set() or self.reading.error is not None or time.monotonic() >= next_reading
             self._wake.clear()
-            pause = min(2 * pause, max(self.interval, LONGEST_PAUSE))  # unless the reading succeeds
+            pause = min(2 * pause, max(usual, LONGEST_PAUSE))  # unless the request succeeds
             try:
-                self._read(self._publish_data)
-                pause = self.interval
+                if self._probe is None or is_due:
+                    self._read(self._publish_data)
+                    self.has_read, next_reading = True, time.monotonic() + self.interval
+                else:
+                    self._probe()
+                pause = usual
             except Superseded:
                 break
             except Exception as error:  # noqa: BLE001 (shown on the page; the thread must continue)
                 self._publish_error(explained(error))
+            self._has_tried.set()
             self._closed.wait(SHORTEST_PAUSE)
             self._wake.wait(pause - SHORTEST_PAUSE)
         with suppress(RunbookError):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from runbook.errors import RunbookError
 from runbook.services.marathon.client import InstanceView
-from runbook.services.mesos.election import MasterView
+from runbook.services.mesos.election import Election, MasterView
 from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.overview.daemon_states import slave_state
 
@@ -56,11 +56,13 @@ class MastersState:
     """The report of each master, or why there is none, by host name.
 
     `replicas` is the number of log replicas online, None if ZooKeeper does not answer; `quorum` how many are needed.
+    `election` has the znodes that were counted.
     """
 
     views: Mapping[str, MasterView | RunbookError]
     replicas: int | None
     quorum: int
+    election: Election | None = None
 
 
 # Marathon
@@ -86,6 +88,8 @@ class MarathonState:
     apps: Sequence[Mapping[str, Any]]
     deployments: Sequence[Mapping[str, Any]]
     queue: Sequence[WaitingApp]
+    dying: frozenset[str] = frozenset()
+    """The apps that run only because Marathon keeps replacing their tasks."""
 
 
 @dataclass(frozen=True)

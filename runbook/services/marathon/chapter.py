@@ -44,7 +44,7 @@ from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.daemon import restore_guard, stalls, steps
 from runbook.services.marathon.daemon.checks import Instances, MarathonFramework, StoredState, can_spare
 from runbook.services.marathon.definitions import App, app_from_file, app_id, app_of
-from runbook.services.marathon.tables import apps_table, placed_tasks, tasks_table
+from runbook.services.marathon.tables import apps_table, list_apps, placed_tasks, tasks_table
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.mesos.host_names import host_names
@@ -54,7 +54,7 @@ from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review
 from runbook.site import HostParameters, Site, app_chapters
 from runbook.site.as_found import found_flags
 from runbook.steps import Rpm, saved
-from runbook.views.cells import flag_cell, time_cell, to_cells
+from runbook.views.cells import time_cell, to_cells
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table
 
@@ -307,15 +307,10 @@ class MarathonChapter(ChapterWithApps):
                 apps = [app for app in marathon.apps() if not temporary.is_temporary(app)]
         except ServiceError as error:
             return self._live("apps", Table(apps_table([]), record_unavailable(self.mode, error)))
-        frame, foreign = apps_table(apps), undeclared(self.site, (app["id"] for app in apps))
-        is_declared = ~frame["app"].isin(foreign)
-        frame["parameters"] = to_cells(is_declared, lambda value: flag_cell(value, "✓", "⚠ not in the parameters"))
+        foreign = undeclared(self.site, (app["id"] for app in apps))
         if foreign:
             emit_note(f"apps that no parameter names, and that are left alone: {first(foreign, NAMED)}")
-        others = f", {len(foreign)} not in the parameters" if foreign else ""
-        headings = {"mem": "mem (MB)", "last_failure": "last failure", "parameters": "in the parameters"}
-        caption = f"{plural(len(frame), 'app')}{others}"
-        return self._live("apps", Table(frame, caption, states=("parameters",), headings=headings))
+        return self._live("apps", list_apps(apps, foreign))
 
     @section(_number_app_section("tasks"), "Where it runs")
     def show_tasks(self, name: str = HELLO) -> Table:

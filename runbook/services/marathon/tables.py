@@ -6,9 +6,10 @@ As in `mesos.tables`, text is `string`, amounts are `float64` (CPUs, MB), counts
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
+from runbook._util.wording import plural
 from runbook.errors import NotFound
 from runbook.secrets import mask, mask_data
 from runbook.services.common.typed_table import TIME, Schema, typed_table
@@ -17,7 +18,9 @@ from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.model import seconds as seconds
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
+from runbook.views.cells import flag_cell, to_cells
 from runbook.views.frames import pd
+from runbook.views.tables import Table
 
 Task = Mapping[str, Any]
 """A task in the form of Marathon's API."""
@@ -63,6 +66,16 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
         for app in map(MarathonApp.of, apps)
     ]
     return typed_table(APPS, {column: [row[column] for row in rows] for column in APPS})
+
+
+def list_apps(apps: Iterable[Mapping[str, Any]], foreign: Collection[str]) -> Table:
+    """Return `apps_table` for people. It marks the `foreign` apps, which are not in the parameters."""
+    frame = apps_table(apps)
+    is_declared = ~frame["app"].isin(foreign)
+    frame["parameters"] = to_cells(is_declared, lambda value: flag_cell(value, "✓", "⚠ not in the parameters"))
+    others = f", {len(foreign)} not in the parameters" if foreign else ""
+    headings = {"mem": "mem (MB)", "last_failure": "last failure", "parameters": "in the parameters"}
+    return Table(frame, f"{plural(len(frame), 'app')}{others}", states=("parameters",), headings=headings)
 
 
 def tasks_table(tasks: Iterable[Task]) -> pd.DataFrame:

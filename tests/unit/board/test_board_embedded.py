@@ -14,11 +14,20 @@ import pytest
 from rehearsal.waiting import until
 from runbook import chapters
 from runbook.chapter import Chapter
+from runbook.errors import EndpointUnreachable
 from runbook.live import panels
 from runbook.pages.board import embedded, readers
-from runbook.pages.board.state import MastersState
+from runbook.pages.board.panel_tables import tabulate
+from runbook.pages.board.state import MarathonState, MastersState, MesosState, RegistryState
+from runbook.services.common.http.client import Answer
+from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.model import decode_state
+from runbook.services.registry.tables import for_people, repositories_table, survey
 from runbook.views.tables import Table
+from tests.support.doubles.marathon import site_of
+from tests.support.doubles.registry import FakeRegistry
+from tests.support.recorded.mesos import text
 
 WIDGET = "application/vnd.jupyter.widget-view+json"
 SITE = """
@@ -94,3 +103,39 @@ def test_panel_shows_its_source_and_records_nothing(chapter: Any) -> None:
     finally:
         panel.stop()
     assert (chapter.directory / "journal.jsonl").read_bytes() == journal
+
+
+def test_the_frame_is_what_the_cell_shows(
+    chapter: Any, outputs: dict[object, dict[str, Any]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    state = MastersState({"node1": EndpointUnreachable("timed out")}, None, 1)
+    monkeypatch.setattr(readers, "mesos_masters", lambda site, masters: state)
+    table, hidden = chapter.show_masters(), chapter.show_masters()
+    table._ipython_display_()
+    until(lambda: "role" in table.frame, seconds=30)
+    assert list(table.frame["role"]) == list(table.cells["role"]) == ["unknown"]
+    assert table.frame["log replica"].isna().all()  # ZooKeeper did not answer
+    assert list(hidden.frame) == ["host"]
+    chapter.finish()
+    assert list(table.frame) == ["host"]
+    assert table.caption.startswith("read at 2")
+
+
+def test_the_frame_of_the_slaves_has_the_columns_of_the_chapter() -> None:
+    document = text("one-node/master_state.json").replace("198.51.100.154", "127.0.0.1")
+    frame = tabulate(site_of(9), "slaves", MesosState(decode_state(Answer("", 200, {}, document.encode())))).frame
+    assert frame[["host", "memory used (MB)"]].to_numpy().tolist() == [["node1", 32]]
+
+
+def test_the_frame_of_the_instances_has_the_state_of_the_panel() -> None:
+    state = MarathonState([InstanceView("node1", "a:8080", leader="a:8080")], (), (), ())
+    assert list(tabulate(site_of(9), "marathons", state).frame["role"]) == ["leader"]
+
+
+def test_the_frame_of_the_repositories_equals_that_of_the_chapter() -> None:
+    registry = FakeRegistry()
+    registry.push("web/shop", "1.0", "base", "one")
+    published: list[RegistryState] = []
+    readers.registry_repositories(registry, published.append)
+    expected = Table(for_people(repositories_table(survey(registry)))).frame
+    pd.testing.assert_frame_equal(tabulate(site_of(9), "registry", published[-1]).frame, expected)

@@ -13,6 +13,7 @@ from benchmarks.board import open_page, site_of
 from benchmarks.mesos_tables import big_state
 from runbook.errors import EndpointUnreachable, ParameterError
 from runbook.pages.board import ClusterBoard, charts, markup
+from runbook.pages.board.actions import Restart
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.page import BoardPage
 from runbook.pages.board.sources import Source
@@ -20,6 +21,7 @@ from runbook.pages.board.state import MesosState
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer
+from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.model import decode_state
 from tests.support.doubles.marathon import marathon_site, parameters
 from tests.support.recorded.mesos import text
@@ -135,3 +137,32 @@ def test_a_session_scales_an_app_and_leaves_no_thread(board: ClusterBoard) -> No
 def test_a_board_has_labels_in_two_languages_only(board: ClusterBoard) -> None:
     with pytest.raises(ParameterError, match="no labels in 'fr'"):
         board.show("fr")
+
+
+def test_the_chart_of_instances_ends_with_the_result_of_a_deployment() -> None:
+    earlier = [(1.0, "/web", 2, 0), (1.0, "/deleted", 1, 1), (1.0, "/steady", 1, 1)]
+    apps = [{"id": name, "instances": count, "tasksRunning": count} for name, count in (("/web", 0), ("/steady", 1))]
+    samples = charts.sample_progress(earlier, [*apps, {"id": "/other", "instances": 1}], 2.0)
+    assert samples == [(2.0, "/web", 0, 0), (2.0, "/deleted", 0, 0)]
+    assert charts.sample_progress([*earlier, *samples], apps, 3.0) == []
+
+
+def test_an_ended_session_claims_no_current_state(board: ClusterBoard) -> None:
+    board.show()
+    page = board._page
+    assert isinstance(page, BoardPage)
+    until(lambda: "✓ Marathon" in page._html["ages"].value)
+    board.end()
+    assert page.join(60)
+    assert "read until" in page._html["ages"].value
+    assert "✓" not in page._html["ages"].value + page._html["topology"].value
+
+
+def test_the_restart_of_a_suspended_app_is_skipped(board: ClusterBoard) -> None:
+    with Marathon.of(board.site) as marathon:
+        marathon.scale("/web", 0)
+    board.session.start(Restart(board.site, "/web"))
+    board.session.wait(60)
+    (run,) = board.session.runs
+    assert run.result is not None
+    assert (run.status, "it is suspended" in run.result.summary) == ("skipped", True)

@@ -183,3 +183,19 @@ def test_repositories_are_listed_before_their_images_are_read() -> None:
     empty, shop = repository_rows(published[-1])
     assert empty[1:4] == ("empty", 0, 0)
     assert shop[1:4] == ("web/shop", 2, 12_000)
+
+
+@pytest.mark.parametrize(("used", "shown"), [(1072, "1,072 MB / 1,536 MB"), (1024, "1 GB / 1.5 GB")])
+def test_both_amounts_of_a_share_have_one_unit(used: int, shown: str) -> None:
+    state = json.loads(text(STATE))
+    state["slaves"][0]["resources"]["mem"], state["slaves"][0]["used_resources"]["mem"] = 1536, used
+    (row,) = slave_rows(mesos_of(json.dumps(state).encode()), {})
+    assert row[4].text == shown
+
+
+def test_a_later_reading_of_the_registry_is_published_whole() -> None:
+    registry = FakeRegistry()
+    registry.push("web/shop", "1.0", "base")
+    published: list[RegistryState] = []
+    readers.registry_repositories(registry, published.append, gradually=False)
+    assert [[item.tags for item in state] for state in published] == [[1]]

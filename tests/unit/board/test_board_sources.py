@@ -108,3 +108,27 @@ def test_a_source_recovers_after_more_than_a_thousand_errors(start: Start, monke
     divisors = iter([0] * 1100)  # 2 ** 1024 is too large for a float
     source = start(lambda publish: publish(1 / next(divisors, 1)), interval=0.0)
     until(lambda: source.reading.data)
+
+
+def test_a_probe_finds_an_outage_between_two_readings(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sources, "PROBE_INTERVAL", 0.005)
+    down, readings, probes = threading.Event(), iter(range(1, 1000)), list[bool]()
+
+    def probe() -> None:
+        probes.append(True)
+        if down.is_set():
+            raise EndpointUnreachable("connection refused", "start it")
+
+    def read(publish: Callable[[int], None]) -> None:
+        probe()
+        publish(next(readings))
+
+    source = start(read, 3600.0, probe=probe)
+    until(lambda: source.has_read)
+    first = source.reading
+    until(lambda: len(probes) > 5)
+    assert source.reading is first  # a probe does not make the data younger
+    down.set()
+    until(lambda: source.reading.error)
+    down.clear()
+    until(lambda: source.reading.current == 2)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from statistics import median
@@ -22,7 +22,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import instance_views, listed_apps
 from runbook.services.marathon.rules.apps import SANDBOXES, last_failure
 from runbook.services.marathon.task_failures import BOARD
-from runbook.services.mesos.model import FAILED, MesosAmounts, SlaveRecord, TaskRecord
+from runbook.services.mesos.model import FAILED, ClusterState, MesosAmounts, SlaveRecord, TaskRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.services.mesos.resources import readable
 from runbook.views.headroom import Gauge
@@ -168,24 +168,31 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
 @cluster_rule(Area.APPS, "dying tasks", KEEPS_DYING)
 def dying(cluster: ClusterReading) -> Iterator[Finding]:
     """Find the apps that have all their tasks at this moment, but only because Marathon keeps replacing them."""
-    apps = {
-        app.id: app for app in _list_apps(cluster) if app_state(app) == "running" and has_just_failed(app, cluster.time)
-    }
-    if not apps:
-        return
-    failed: dict[str, list[TaskRecord]] = defaultdict(list)
-    for framework in leader_state(cluster).frameworks:
-        for task in framework.completed_tasks:
-            if task.state == "TASK_FAILED" and not _was_corrected(task, apps):
-                failed[app_of_task(task.id) or ""].append(task)
-    for position, app in enumerate(app for app in apps.values() if _measure_short_lives(failed[app.id], cluster.time)):
-        ended_by_runbook = _find_ended_by_runbook(cluster, failed[app.id])
-        if lives := _measure_short_lives(
-            [task for task in failed[app.id] if task not in ended_by_runbook], cluster.time
-        ):
+    suspects = find_dying_apps(_list_apps(cluster), lambda: leader_state(cluster), cluster.time)
+    for position, (app, failed) in enumerate(suspects):
+        ended_by_runbook = _find_ended_by_runbook(cluster, failed)
+        if lives := _measure_short_lives([task for task in failed if task not in ended_by_runbook], cluster.time):
             failure = last_failure(cluster, app, 0, reads_host=position < SANDBOXES)
             evidence = f"{len(lives)} tasks in a row failed after about {median(lives):.0f} s: {failure.evidence}"
             yield replace(KEEPS_DYING.finding(app.id, evidence, involves=failure.involves), hint=failure.hint)
+
+
+def find_dying_apps(
+    listed: Iterable[MarathonApp], read_state: Callable[[], ClusterState], now: float
+) -> list[tuple[MarathonApp, list[TaskRecord]]]:
+    """Return each running app whose last tasks all failed early, with its failed tasks, whoever ended them.
+
+    `read_state` is only called if a task has just failed.
+    """
+    apps = {app.id: app for app in listed if has_just_failed(app, now) and app_state(app) == "running"}
+    if not apps:
+        return []
+    failed: dict[str, list[TaskRecord]] = defaultdict(list)
+    for framework in read_state().frameworks:
+        for task in framework.completed_tasks:
+            if task.state == "TASK_FAILED" and not _was_corrected(task, apps):
+                failed[app_of_task(task.id) or ""].append(task)
+    return [(app, failed[app.id]) for app in apps.values() if _measure_short_lives(failed[app.id], now)]
 
 
 def _measure_short_lives(failed: Iterable[TaskRecord], now: float) -> list[float]:

@@ -31,7 +31,7 @@ from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 
-def _list_announced_addresses(site: Site, role: Role, port: str) -> dict[str, str]:
+def list_announced_addresses(site: Site, role: Role, port: str) -> dict[str, str]:
     """Return the `ip:port` that the daemon of each host with `role` announces, by host name."""
     return {name: f"{ip}:{site.on(name).value(port)}" for name, ip in ips_of(site.having(role)).items()}
 
@@ -60,7 +60,7 @@ class Registrations:
     @classmethod
     def ask(cls, site: Site) -> Registrations:
         """Ask the leader for its state. If no leader answers, set `problem` instead of raising the error."""
-        addresses = _list_announced_addresses(site, "mesos_slave", "mesos.slave.port")
+        addresses = list_announced_addresses(site, "mesos_slave", "mesos.slave.port")
         with masters_of(site) as masters:
             try:
                 return cls(addresses, masters.cluster())

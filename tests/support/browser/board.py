@@ -1,0 +1,64 @@
+"""A board for a test's kernel. Marathon, Mesos and the registry are the test's own servers; nothing uses SSH."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import ipywidgets
+
+from runbook.causes.diagnosis import Diagnosis
+from runbook.errors import EndpointUnreachable, GateRefused
+from runbook.pages.board.connections import Sources, sources_of
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.page import BoardPage
+from runbook.pages.board.sources import Source
+from runbook.pages.board.state import MemberState
+from runbook.pages.gate import PageApproval
+from runbook.pages.session import ActionRun, ActionSession
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult, StepResult
+from runbook.services.marathon.client import Marathon
+from runbook.services.overview.rules.access import UNREACHABLE
+from runbook.site import Site
+from runbook.steps import api
+
+SILENT, DIAGNOSED = "silent", "diagnosed"
+"""Files beside the parameters. With the first, ZooKeeper on node1 times out. With the second, the cause is known."""
+
+
+def show_board(site_file: str) -> ipywidgets.Widget:
+    """Return a board in mode `apply`. A task's output is its stream and its id."""
+    site, directory = Site.load(Path(site_file)), Path(site_file).parent
+
+    def read_members(publish: Callable[[Any], None]) -> None:
+        error = EndpointUnreachable("node1: timed out") if (directory / SILENT).exists() else None
+        others = [MemberState("node2", "leader"), MemberState("node3", "follower")]
+        publish([MemberState("node1", "follower", error=error), *others])
+
+    def diagnose(publish: Callable[[Any], None]) -> None:
+        is_known = (directory / DIAGNOSED).exists()
+        publish(Diagnosis({UNREACHABLE.finding("node1", "timed out", address="127.0.0.1"): ()} if is_known else {}))
+
+    def connect(site: Site, changed: Callable[[Source[Any]], None]) -> Sources:
+        return {
+            **sources_of(site, changed, only=["mesos", "marathon", "registry"]),
+            "zookeeper": Source("zookeeper", read_members, 0.5, changed),
+            "causes": Source("causes", diagnose, 0.5, changed),
+        }
+
+    def perform(run: ActionRun) -> StepResult:
+        with Marathon.of(site) as marathon:
+            try:
+                return api.run(run.step, marathon, Mode.APPLY, PageApproval(gate=session.gate)).results[0]
+            except GateRefused as refused:
+                assert isinstance(refused.result, ApplyResult)  # noqa: PT017
+                return refused.result.results[0]
+
+    def read_output(host: str, task: str, stream: str, secrets: object) -> str:
+        return f"{stream} of {task}"
+
+    session = ActionSession(perform)
+    page = BoardPage(session, site, Mode.APPLY, directory, lambda: page.stop(), read_output, Labels(), connect)
+    return page.widget
