@@ -20,6 +20,7 @@ from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 from tests.support.doubles.marathon import FakeMarathon
 from tests.support.paths import CHECKOUT
 from tests.support.recorded.mesos import text
+from tests.support.running.page_widgets import until
 from tests.support.samples.marathon_answers import VERSION
 
 pytestmark = pytest.mark.browser
@@ -49,6 +50,7 @@ class Cluster:
     marathon: FakeMarathon = field(default_factory=FakeMarathon)
     dying: str = ""
     has_registry: bool = True
+    was_pinged: bool = False
 
     def reply_as_mesos(self, request: Request) -> Iterator[Piece]:
         state, now = json.loads(text("one-node/master_state.json")), time.time()
@@ -63,6 +65,7 @@ class Cluster:
             yield answer(200, state) if "state" in request.target else answer(404)
 
     def reply_as_registry(self, request: Request) -> Iterator[Piece]:
+        self.was_pinged |= request.target == "/v2/"
         yield answer(200, {"repositories": []}) if self.has_registry else answer(500)
 
 
@@ -133,7 +136,8 @@ def test_an_app_that_keeps_dying_has_a_warning_and_its_whole_reason(page: Page, 
     cluster.marathon.apps["/flaky"]["lastTaskFailure"], cluster.dying = failure, "flaky"
     expect(row(page, "Apps", "/flaky")).to_contain_text("⚠ keeps dying")
     expect(page.get_by_role("heading", name="/flaky", level=2)).to_contain_text("⚠ keeps dying")
-    assert not row(page, "Apps", message).locator("td").last.evaluate(IS_CUT_OFF)
+    for column in ("td.bd-state", "td:last-child"):
+        assert not row(page, "Apps", message).locator(column).evaluate(IS_CUT_OFF)
     cluster.dying = "another"
     expect(row(page, "Apps", "/flaky")).to_contain_text("✓ running")
 
@@ -175,6 +179,7 @@ def test_only_the_dead_host_is_marked(page: Page, cluster: Cluster) -> None:
     expect(ensemble).to_have_text("✗ node1")
     expect(page.locator(".runbook-topology .card.bad")).to_have_count(1)
     expect(page.locator(".bd-causes td").nth(2)).to_have_text("timed out")
+    until(lambda: cluster.was_pinged)  # the next whole reading may be two minutes away
     cluster.has_registry = False
     expect(sources).to_contain_text("✗ Registry")
     cluster.has_registry = True

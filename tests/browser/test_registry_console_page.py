@@ -153,6 +153,7 @@ def choose(page: Page, repository: str, tag: str) -> None:
     rows = page.get_by_label("Repositories")
     expect(rows.locator("option").first).to_have_text(repository)
     rows.select_option(repository)
+    expect(page.get_by_role("heading", name=repository, exact=True)).to_be_visible()
     row = page.get_by_label("Tags").locator("option", has_text=re.compile(rf"^{re.escape(tag)}\s"))
     expect(row).to_contain_text("2016-06-03")
     row.click()
