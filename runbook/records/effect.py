@@ -44,7 +44,7 @@ class Motive:
 
 
 @dataclass
-class Edit:
+class MadeChange:
     """A step that has changed something on one host.
 
     `diff` leads from what the record found to what this step left, so it includes the edits that it has overtaken.
@@ -60,7 +60,7 @@ class Edit:
 
 
 @dataclass(frozen=True)
-class Refusal:
+class RefusedGate:
     """A gate that was not approved."""
 
     chapter: ChapterHistory
@@ -73,8 +73,8 @@ class Refusal:
 class NetEffect:
     """All edits of a record in the order of its chapters, and its refusals. Rollbacks of these edits are not listed."""
 
-    edits: list[Edit] = field(default_factory=list)
-    refusals: list[Refusal] = field(default_factory=list)
+    edits: list[MadeChange] = field(default_factory=list)
+    refusals: list[RefusedGate] = field(default_factory=list)
 
     @classmethod
     def of(cls, history: History) -> NetEffect:
@@ -90,8 +90,8 @@ class NetEffect:
                 motive = Motive.of(history, chapter, section)
                 for step in made:
                     fate = Fate.ROLLED_BACK if id(step) in undone else Fate.STANDS
-                    effect.edits.append(Edit(chapter, section, step, step.get("diff", ""), (motive,), fate))
-                effect.refusals.extend(Refusal(chapter, section, gate, motive) for gate in refused)
+                    effect.edits.append(MadeChange(chapter, section, step, step.get("diff", ""), (motive,), fate))
+                effect.refusals.extend(RefusedGate(chapter, section, gate, motive) for gate in refused)
         effect._combine_edits()
         return effect
 
@@ -102,12 +102,12 @@ class NetEffect:
         return NetEffect(edits, [refusal for refusal in self.refusals if refusal.chapter is chapter])
 
     @property
-    def standing(self) -> Iterator[Edit]:
+    def standing(self) -> Iterator[MadeChange]:
         return (edit for edit in self.edits if edit.fate is Fate.STANDS)
 
     def _combine_edits(self) -> None:
         """Let each edit take over the earlier ones of its subject whose values it replaces, and set their fates."""
-        by_subject: dict[tuple[str, str], list[Edit]] = {}
+        by_subject: dict[tuple[str, str], list[MadeChange]] = {}
         for edit in sorted(self.standing, key=lambda edit: edit.step.get("time", "")):
             earlier = by_subject.setdefault((edit.step["host"], subject_of(edit.step)), [])
             for former in reversed([former for former in earlier if former.fate is Fate.STANDS]):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from runbook.records.briefing.changes import format_past_changes
 from runbook.records.briefing.shared_changes import list_past_changes
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.effect import Refusal
+from runbook.records.effect import RefusedGate
 from runbook.views.lines import Line
 
 
@@ -23,7 +23,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         yield Line(describe_refusal(refusal, with_reason=record.has_several_motives), link="gates")
 
 
-def describe_refusal(refusal: Refusal, *, with_reason: bool) -> str:
+def describe_refusal(refusal: RefusedGate, *, with_reason: bool) -> str:
     """Return where a gate was refused and by whom, and if asked for, why the run was begun."""
     gate = refusal.gate
     place = f"{refusal.chapter.title} ({refusal.section.number})" if refusal.section.number else refusal.chapter.title

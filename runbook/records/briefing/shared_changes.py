@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.effect import Edit, Fate, Motive
+from runbook.records.effect import Fate, MadeChange, Motive
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.journal import Entry
 from runbook.remote.modes import DIFFERING, Mode, Status
@@ -63,7 +63,7 @@ def list_past_changes(record: ShownRecord) -> list[SharedChange]:
     return _share_edits(edit for edit in record.effect.edits if edit.fate is not Fate.STANDS)
 
 
-def _share_edits(edits: Iterable[Edit]) -> list[SharedChange]:
+def _share_edits(edits: Iterable[MadeChange]) -> list[SharedChange]:
     changes: dict[tuple[int, str, str], SharedChange] = {}
     for edit in edits:
         stands = edit.fate is Fate.STANDS

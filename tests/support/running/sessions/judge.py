@@ -6,6 +6,7 @@ Each rule yields a line for each violation.
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -90,7 +91,24 @@ class Judge:
         return [*self.find_unseen_changes(), *(f"{rule.__name__}: {line}" for rule in rules for line in rule())]
 
     def find_unseen_changes(self) -> list[str]:
-        return [f"{rule.__name__}: {line}" for rule in (self.outputs, self.rollbacks) for line in rule()]
+        return [
+            f"{rule.__name__}: {line}" for rule in (self.outputs, self.rollbacks, self.net_effect) for line in rule()
+        ]
+
+    def net_effect(self) -> Iterator[str]:
+        """`record show` begins with each file's first and last content. Only a pending plan needs approval."""
+        shown = run_record_command("show", self.record)
+        standing = shown.partition("History, not in effect:")[0]
+        stated = sorted(re.findall(r"● (?:file|rollback of) \S*/([\w.]+).*\n +(\S+) → (\S+)", standing))
+        changes = [change for played in self.history for change in played.changes]
+        changes += [("shop.conf", *(state.settings for state in played.daemon)) for played in self.history]
+        first = {name: former for name, former, _ in reversed(changes)}
+        last = {name: new for name, _, new in changes}
+        yield from differ(
+            "the values", stated, sorted((name, first[name], new) for name, new in last.items() if first[name] != new)
+        )
+        gated = [run.sections["size"] for run in self.runs if "size" in run.sections]
+        yield from differ("a need of approval", "needs approval" in shown, gated[-1:] == ["would change"])
 
     def outputs(self) -> Iterator[str]:
         """A cell that changes the host shows that in the browser: the file with both values, or the restart."""

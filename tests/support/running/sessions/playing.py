@@ -15,6 +15,7 @@ from tests.support.running.sessions.moves import WORK
 
 MODULE = '''
 import os
+from dataclasses import replace
 from runbook import Chapter, Command, File, section
 from runbook.remote.ssh import state_directory
 from runbook.steps import CommandService
@@ -25,6 +26,12 @@ HOME = {home!r}
 
 class LoggedFile(File):
     """The host itself appends `NAME FORMER NEW` to the file `changes` whenever it writes this file."""
+
+    def plan_on(self, host, pending):
+        change = super().plan_on(host, pending)
+        if change and self.path.endswith("size"):
+            return replace(change, gate="change-setting", consequence="the shop gets another size")
+        return change
 
     def script(self, change):
         log = f'echo "{{os.path.basename(self.path)}} $former $(cat {{self.path}})" >> {{HOME}}/changes'
@@ -203,7 +210,7 @@ class Person:
 
     def _build_parameters_cell(self) -> str:
         values = {"site_file": str(self.shop.directory / SITE), "mode": self.inputs.mode, "reason": self.inputs.reason}
-        return "\n".join([*(f"{name} = {value!r}" for name, value in values.items()), "yes = False"])
+        return "\n".join([*(f"{name} = {value!r}" for name, value in values.items()), "yes = True"])
 
     def _save_files(self) -> None:
         """Write both files. The values are the commands of apps, because only apps can be in an included file."""
