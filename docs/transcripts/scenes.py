@@ -117,6 +117,7 @@ def back_up(reader: Reader) -> None:
     reader.declare("backups:")
     reader.follow("runbook backup parameters")
     reader.follow("runbook backup verify")
+    reader.declare({"notify": "/bin/true"})
     reader.follow("--install\n", instead={" --install": ""})
     reader.run("runbook backup parameters/mine.yml")
     reader.follow("prune")

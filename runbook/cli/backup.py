@@ -22,6 +22,7 @@ from runbook.cli.common import (
     combined,
     echo,
     flag_of,
+    list_option,
     print_json,
     showing_progress,
     site_argument,
@@ -42,7 +43,7 @@ signers_option = click.option(
     "--signers", type=FILE, help="Refuse a backup that no key in this allowed signers file of ssh-keygen has signed."
 )
 of_site_option = click.option("--of-site", metavar="NAME", help="The site that was backed up, if it has another name.")
-without_option = click.option("--without", metavar="PARTS", help="Leave out these parts.")
+without_option = list_option("--without", metavar="PARTS", help="Leave out these parts.")
 saving_options = combined(
     click.option(
         "--recipient",
@@ -52,9 +53,9 @@ saving_options = combined(
         help="Encrypt to this public key of age or SSH, or to those in this file; may be repeated.",
     ),
     click.option("--unencrypted", is_flag=True, help="Do not encrypt the backup, although it contains secrets."),
-    click.option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database."),
+    list_option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database."),
     without_option,
-    click.option(
+    list_option(
         "--data", metavar="APPS", help="Save the data of these apps even if it is excluded; with --only, no other."
     ),
     click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB."),

@@ -221,6 +221,15 @@ def names_option(*flags: str, help: str, metavar: str = "NAMES") -> Decorator:
     return click.option(*flags, metavar=metavar, multiple=True, callback=split, help=help)
 
 
+def list_option(*flags: str, **settings: Any) -> Decorator:
+    """Return an option for a list with commas. If it is repeated, the command gets all its values in that one text."""
+
+    def join(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> str | None:
+        return ",".join(texts) if texts else None
+
+    return click.option(*flags, multiple=True, callback=join, **settings)
+
+
 def flag_of(parameter: click.Parameter) -> str:
     """Return the name of an option in messages: its first long one. Those after it are of earlier releases."""
     return next((flag for flag in parameter.opts if flag.startswith("--")), parameter.opts[0])

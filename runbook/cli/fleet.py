@@ -14,7 +14,16 @@ import click
 from runbook._util.paths import STORE_HINT, upwards
 from runbook.cli import completion
 from runbook.cli.backup import saving_options, texts_of
-from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, echo, mode_option, print_table, reason_option
+from runbook.cli.common import (
+    DIRECTORY,
+    cell_timeout_option,
+    combined,
+    echo,
+    list_option,
+    mode_option,
+    print_table,
+    reason_option,
+)
 from runbook.cli.operate import parameters_option, validated_parameters
 from runbook.cli.path_types import ANY_PATH, PATH_TEXT, PathText
 from runbook.cli.running import given_options
@@ -98,7 +107,7 @@ record_options = combined(
     cell_timeout_option,
 )
 chapter_options = combined(
-    click.option("--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges."),
+    list_option("--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges."),
     click.option("--from", metavar="NUMBER", help="First chapter or section to run."),
     click.option("--to", metavar="NUMBER", help="Last chapter or section to run."),
 )

@@ -15,7 +15,7 @@ from typing import Any
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import FILE, json_option, mode_option, print_json, print_table, site_argument
+from runbook.cli.common import FILE, json_option, list_option, mode_option, print_json, print_table, site_argument
 from runbook.cli.gates import gate_options
 from runbook.cli.overview import CommandWithStatuses
 from runbook.cli.running import FIXED as FIXED
@@ -48,12 +48,12 @@ def check(ctx: click.Context, site: Path, as_json: bool) -> None:
 
 @click.command(cls=CommandWithStatuses)
 @click.argument("site", type=FILE, required=False)
-@click.option(
+@list_option(
     "--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges, such as marathon or 0,2-4."
 )
 @click.option("--from", metavar="NUMBER", help="First chapter or section to run, in the order of execution: 4 or 4.2.")
 @click.option("--to", metavar="NUMBER", help="Last chapter or section to run, with the sections below it.")
-@click.option(
+@list_option(
     "--hosts",
     metavar="NAMES",
     help="Change only these hosts, for instance node2,node3. Others are read where a decision needs them; steps of "

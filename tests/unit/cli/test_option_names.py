@@ -7,6 +7,7 @@ import pytest
 
 from runbook.cli import main
 from runbook.cli.common import flag_of
+from runbook.cli.restore import restore
 
 RENAMED = [
     ("adopt h", "--to", "--output"),
@@ -48,3 +49,9 @@ def test_names_are_given_with_commas_or_by_repetition(names: str) -> None:
 def test_an_empty_name_does_not_select_everything() -> None:
     with pytest.raises(click.BadParameter, match="a name is empty"):
         main(["record", "list", "--hosts", ""], standalone_mode=False)
+
+
+@pytest.mark.parametrize("option", ["apps", "data", "databases", "hosts", "images", "only", "tables", "znodes"])
+def test_a_repeated_selection_of_a_restore_keeps_every_value(option: str) -> None:
+    context = restore.make_context("restore", [__file__, f"--{option}", "a,b", f"--{option}", "c"])
+    assert context.params[option] == "a,b,c"

@@ -58,6 +58,7 @@ _ROUTINE = "|".join(
         "Failed to shutdown socket with fd",  # a client of Mesos has hung up
         "on status update for terminal task",  # Mesos resizes the container of a task that has just ended
         "NIOServerCnxn@[0-9]+. - Unexpected Exception",  # a client of ZooKeeper 3.4.6 has hung up
+        "LearnerHandler@[0-9]+. - Unexpected exception",  # a follower, or a test of the leader's port, has hung up
         "containerd: deleting container.*no child processes",  # Docker 1.11, at the end of a container
         # Docker 1.11 tries HTTPS first, also at a registry without it (distribution/pull.go, push.go).
         "Attempting next endpoint for (pull|push) after error",

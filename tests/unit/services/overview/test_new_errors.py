@@ -127,3 +127,9 @@ def test_the_line_of_mesos_about_a_task_that_has_ended_is_routine() -> None:
     line = (PAYLOADS / "mesos-0.28.0/operations/slave-cleans-up-after-docker-restart.log").read_text().strip()
     assert check(logging((200, line)))[0] == []
     assert check(logging((200, line.replace("on status update for terminal task", ""))))[0]
+
+
+def test_a_peer_that_hangs_up_on_the_leader_of_zookeeper_is_routine() -> None:
+    line = "[myid:2] - ERROR [LearnerHandler-/198.51.100.13:40120:LearnerHandler@719] - Unexpected exception in Learner"
+    assert check(logging((200, line)))[0] == []
+    assert check(logging((200, line.replace("Unexpected exception", "Unable to write"))))[0]
