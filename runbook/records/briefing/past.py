@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from runbook.records.briefing.changes import format_past_changes
 from runbook.records.briefing.shared_changes import list_past_changes
@@ -16,11 +16,22 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     counted = {id(section) for _, section in record.sections if section.outcome.is_failure}
     refusals = [refusal for refusal in record.effect.refusals if id(refusal.section) not in counted]
     changes = list_past_changes(record)
-    if changes or refusals:
+    idle = _list_reasons_without_effect(record, refusals)
+    if changes or refusals or idle:
         yield Line("History, not in effect:", style="dim")
     yield from format_past_changes(record, changes)
     for refusal in refusals:
         yield Line(describe_refusal(refusal, with_reason=record.has_several_motives), link="gates")
+    yield from (Line(f"no change is on record for the reason: {reason}") for reason in idle)
+
+
+def _list_reasons_without_effect(record: ShownRecord, refusals: Sequence[RefusedGate]) -> list[str]:
+    """Return the reasons that neither the heading, a change nor one of these refusals shows."""
+    if not record.has_several_motives:
+        return []
+    motives = [*(edit.motives[-1] for edit in record.effect.edits), *(refusal.motive for refusal in refusals)]
+    shown = {motive.reason for motive in motives}
+    return [reason for reason in record.history.reasons if reason not in shown]
 
 
 def describe_refusal(refusal: RefusedGate, *, with_reason: bool) -> str:

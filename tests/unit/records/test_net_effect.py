@@ -206,3 +206,8 @@ def test_the_filter_of_a_host_keeps_own_commands_and_apps():
         filtering = Filtering(history)
         changed = filtering.section(history.sections[-1]).partition('data-changed="')[2].partition('"')[0]
         assert filtering.position("node2") in changed.split()
+
+
+def test_the_reason_of_a_run_without_a_change_is_history():
+    history = history_of(run("a look", mode="verify", outcome="ok"), run("a repair", step("x")))
+    assert briefed(history)[4:6] == ["History, not in effect:", "no change is on record for the reason: a look"]
