@@ -23,6 +23,8 @@ class Fate(StrEnum):
     STANDS = "stands"
     OVERTAKEN = "overtaken"
     """A later change has set the same values."""
+    AMENDED = "partly overtaken"
+    """A later change has set some of its values. The `diff` of that one has the others too."""
     REVERTED = "changed back"
     """It has restored what the record found."""
     ROLLED_BACK = "rolled back"
@@ -99,6 +101,7 @@ class NetEffect:
         """Return the part that one run of a chapter has caused, each edit with its own diff and motive."""
         own = (edit for edit in self.edits if edit.chapter is chapter)
         edits = [replace(edit, diff=edit.step.get("diff", ""), motives=edit.motives[-1:]) for edit in own]
+        edits = [replace(edit, fate=Fate.STANDS) if edit.fate is Fate.AMENDED else edit for edit in edits]
         return NetEffect(edits, [refusal for refusal in self.refusals if refusal.chapter is chapter])
 
     @property
@@ -109,12 +112,15 @@ class NetEffect:
         """Let each edit take over the earlier ones of its subject whose values it replaces, and set their fates."""
         by_subject: dict[tuple[str, str], list[MadeChange]] = {}
         for edit in sorted(self.standing, key=lambda edit: edit.step.get("time", "")):
-            earlier = by_subject.setdefault((edit.step["host"], subject_of(edit.step)), [])
+            subject = subject_of(edit.step)
+            earlier = by_subject.setdefault((edit.step["host"], subject), [])
             for former in reversed([former for former in earlier if former.fate is Fate.STANDS]):
-                if combined := combine_diffs(former.diff, edit.diff):
+                if edit.diff == f"-{subject.removeprefix('app ')}\n":  # the deletion of an app
+                    former.fate = Fate.OVERTAKEN
+                elif combined := combine_diffs(former.diff, edit.diff):
                     edit.diff, former.fate = combined.diff, Fate.OVERTAKEN
                     if combined.keeps_earlier:
-                        edit.motives = (*former.motives, *edit.motives)
+                        edit.motives, former.fate = (*former.motives, *edit.motives), Fate.AMENDED
                     if not edit.diff:
                         edit.fate = Fate.REVERTED
             earlier.append(edit)

@@ -84,30 +84,42 @@ def combine_diffs(earlier: str, later: str) -> CombinedDiff | None:
     Its line numbers are those of `later`. A masked line never counts as restored: the secret may be another.
     """
     heads = [diff.splitlines()[:3] if diff.startswith("--- ") else [] for diff in (earlier, later)]
-    first, second = (
-        [row for row in diff.splitlines()[len(head) :] if not row.startswith(("@@", "\\"))]
-        for diff, head in zip((earlier, later), heads, strict=True)
-    )
-    size = len(first)
+    old, new = (_place_rows(diff.splitlines()[len(head) :]) for diff, head in zip((earlier, later), heads, strict=True))
+    size = len(old)
     was_deleted = heads[0][1:2] == ["+++ /dev/null"]
-    returns = was_deleted or bool(_list_names(first, "-") & _list_names(second, "+"))
-    for row in list(second):
+    returns = was_deleted or bool(_list_names(old, "-") & _list_names(new, "+"))
+    for block, row in list(new):
         opposite = {"+": "-", "-": "+"}.get(row[:1], "?") + row[1:]
-        if opposite in first and not (row.startswith("+") and MASK in row):
-            first.remove(opposite)
-            second.remove(row)
-    if len(first) == size and not returns:
+        matches = [
+            (other, text) for other, text in old if text == opposite and (other == block or not other or not block)
+        ]
+        if matches and not (row.startswith("+") and MASK in row):
+            old.remove(matches[0])
+            new.remove((block, row))
+    if len(old) == size and not returns:
         return None
     head = [heads[0][0], *heads[1][1:]] if all(heads) else []
-    rows = [*first, *second]
-    if not any(row.startswith(("+", "-")) for row in rows):
+    rows = [row for _, row in (*old, *new)]
+    if not any(row.startswith(("+", "-")) for row in rows) and sum(line.endswith(" /dev/null") for line in head) != 1:
         return CombinedDiff("", keeps_earlier=False)
-    return CombinedDiff("".join(f"{row}\n" for row in (*head, *rows)), any(row.startswith("+") for row in first))
+    return CombinedDiff("".join(f"{row}\n" for row in (*head, *rows)), any(row.startswith("+") for _, row in old))
 
 
-def _list_names(rows: Sequence[str], sign: str) -> set[str]:
+def _place_rows(lines: Sequence[str]) -> list[tuple[str, str]]:
+    """Return the rows of hunks, each with the line that opens its section or JSON member, if that is shown."""
+    rows, block = [], ""
+    for line in lines:
+        if line.startswith("@@"):
+            block = ""
+        elif not line.startswith("\\"):
+            rows.append((block, line))
+            block = line[1:].strip() if re.search(r"^.\[.+\]$|: [{\[]$", line) else block
+    return rows
+
+
+def _list_names(rows: Sequence[tuple[str, str]], sign: str) -> set[tuple[str, str]]:
     """Return the names of the values that the rows of a diff only remove (`-`), or only add (`+`)."""
-    named = {match.groups() for row in rows if (match := re.match(r"([-+])(.+?)(?:=|: )", row))}
+    named = {(row[0], (block, name[1])) for block, row in rows if (name := re.match(r"[-+](.+?)(?:=|: )", row))}
     return {name for _, name in named} - {name for other, name in named if other != sign}
 
 

@@ -11,6 +11,8 @@ from runbook.remote.modes import Status
 
 ROLLBACK = "rollback of "
 """The label of a step that takes back a file or a restart begins with this, and ends with the path or the label."""
+OF_OTHER_RECORD = "undo the write of record"
+"""The summary of a rollback begins with this if the write is not one of its own record."""
 
 Result = dict[str, Any]
 """The result of a step, as the journal stores it."""
@@ -21,7 +23,7 @@ def subject_of(step: Result) -> str:
     if step.get("diff", "").startswith("--- "):
         paths: list[str] = [line[4:] for line in step["diff"].split("\n", 2)[:2]]
         return next((path for path in paths if path != "/dev/null"), paths[0])
-    label: str = step["step"]
+    label: str = step["step"].replace("instances of /", "app /")
     _, slash, path = label.partition(" /")
     return f"/{path}" if slash and not label.startswith("app ") else label.removeprefix(ROLLBACK)
 
@@ -30,7 +32,7 @@ def pair_with_rollbacks(placed: Iterable[tuple[object, Result]]) -> list[tuple[R
     """Return each changed or failed step that a rollback took back, with the step of that rollback.
 
     A file is rolled back write by write, the newest first, and a restart only by the section that made it. A step may
-    have written further files than its label names. A rollback with a diff has undone the work of another record.
+    have written further files than its label names. A rollback of another record's work has no pair.
     `placed` has each step with a key of its section, in the order of their time on each host.
     """
     pairs, further = [], []
@@ -41,12 +43,14 @@ def pair_with_rollbacks(placed: Iterable[tuple[object, Result]]) -> list[tuple[R
         if not step["step"].startswith(ROLLBACK):
             if step["status"] in (Status.CHANGED, Status.FAILED, Status.UNREACHABLE):
                 earlier.append((section, step))
+        elif step.get("summary", "").startswith(OF_OTHER_RECORD) or (subject.startswith("/") and step.get("diff")):
+            continue
         elif earlier and (subject.startswith("/") or earlier[-1][0] == section):
             if step["status"] == Status.CHANGED:
                 pairs.append((earlier.pop()[1], step))
             elif step["status"] == Status.OK and earlier[-1][1]["status"] != Status.CHANGED:
                 earlier.pop()  # it failed before it wrote
-        elif step["status"] == Status.CHANGED and subject.startswith("/") and not step.get("diff"):
+        elif step["status"] == Status.CHANGED and subject.startswith("/"):
             further.append(step)
     last_undone = {_place(undoing): step for step, undoing in pairs}
     return pairs + [(last_undone[key], step) for step in further if (key := _place(step)) in last_undone]
@@ -80,7 +84,7 @@ class UndoneChanges:
             if not step["step"].startswith(ROLLBACK):
                 if step["status"] == Status.CHANGED and id(step) in paired:
                     undone.positions.add(position)
-            elif step["status"] in (Status.FAILED, Status.UNREACHABLE, Status.KEPT):
+            elif step["status"] in (Status.FAILED, Status.UNREACHABLE, Status.KEPT, Status.SKIPPED):
                 undone.incomplete.append(step["host"])
             elif step["status"] == Status.CHANGED:
                 undone.own_positions.add(position)

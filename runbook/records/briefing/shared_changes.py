@@ -60,7 +60,7 @@ def list_standing_changes(record: ShownRecord) -> list[SharedChange]:
 
 def list_past_changes(record: ShownRecord) -> list[SharedChange]:
     """Return the changes that were overtaken or taken back."""
-    return _share_edits(edit for edit in record.effect.edits if edit.fate is not Fate.STANDS)
+    return _share_edits(edit for edit in record.effect.edits if edit.fate not in (Fate.STANDS, Fate.AMENDED))
 
 
 def _share_edits(edits: Iterable[MadeChange]) -> list[SharedChange]:

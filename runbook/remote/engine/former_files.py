@@ -29,7 +29,7 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.ssh.shell import MAIN, marked, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
-from runbook.remote.undone import ROLLBACK
+from runbook.remote.undone import OF_OTHER_RECORD, ROLLBACK
 
 LARGEST_COPY = 16 * 1024 * 1024
 """Bytes up to which a file counts as a setting. A user's step may also touch data, which must not fill the disk."""
@@ -257,7 +257,7 @@ class FormerFile(FactStep):
         if self.of_record:
             is_secret = self.kept.is_secret or _is_private(after)  # a state file of format 1 marks no secret
             diff = "" if is_secret else self._read_diff(host, source)
-            return Change(f"undo the write of record {self.of_record}", diff)
+            return Change(f"{OF_OTHER_RECORD} {self.of_record}", diff)
         if before == NO_FILE:
             return Change("remove the file, which did not exist before")
         return Change("put the former file back")

@@ -211,3 +211,37 @@ def test_the_filter_of_a_host_keeps_own_commands_and_apps():
 def test_the_reason_of_a_run_without_a_change_is_history():
     history = history_of(run("a look", mode="verify", outcome="ok"), run("a repair", step("x")))
     assert briefed(history)[4:6] == ["History, not in effect:", "no change is on record for the reason: a look"]
+
+
+def fates_of(*steps):
+    return [item.fate for item in NetEffect.of(history_of(*(run(None, item) for item in steps))).edits]
+
+
+@pytest.mark.parametrize(
+    "versions",
+    [
+        ("[server]\nssl=1\n[client]", "[server]\n[client]", "[server]\n[client]\nssl=1"),
+        ('"a": {\n on\n},\n"b": {\n off', '"a": {\n off\n},\n"b": {\n off', '"a": {\n off\n},\n"b": {\n on'),
+    ],
+)
+def test_equal_lines_of_different_sections_do_not_cancel_out(versions):
+    assert fates_of(*(edit(*pair) for pair in pairwise(versions))) == [Fate.STANDS] * 2
+
+
+def test_a_change_of_which_a_value_remains_is_no_history(tmp_path):
+    history = history_of(run(None, edit("a=1\nb=1", "a=2\nb=2")), run(None, edit("a=2\nb=2", "a=3\nb=2")))
+    assert {"      a: 1 → 3", "      b: 1 → 2"} <= set(briefed(history))
+    first_cell = banner.build_cell(tmp_path, history, history.chapters[0], {})["source"]
+    assert "not in effect" not in "".join([*briefed(history), first_cell])
+
+
+def test_the_steps_of_one_app_overtake_each_other():
+    scaled = step("instances of /shop", diff="-instances: 2\n+instances: 5\n")
+    assert fates_of(scaled, step("app /shop", diff="-instances: 5\n+instances: 2\n")) == [Fate.OVERTAKEN, Fate.REVERTED]
+    assert fates_of(scaled, step("app /shop", diff="-/shop\n")) == [Fate.OVERTAKEN, Fate.STANDS]
+
+
+def test_the_rollback_of_another_record_s_secret_is_no_part_of_an_own_one():
+    foreign = step("rollback of /etc/secret") | {"summary": "undo the write of record r0"}
+    history = history_of(run(None, edit("a=1", "a=2"), step("rollback of /etc/shop.cfg"), foreign))
+    assert [item.step["step"] for item in NetEffect.of(history).standing] == ["rollback of /etc/secret"]

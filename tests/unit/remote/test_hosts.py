@@ -341,7 +341,7 @@ def test_the_next_call_waits_for_a_script_that_still_runs(fleet: Fleet) -> None:
 def test_waiting_at_a_gate_does_not_use_up_the_deadline(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     waited = 0.0
 
-    def approve(*_: object) -> str:
+    def approve(*_: object, **_named: object) -> str:
         nonlocal waited
         waited += 500.0
         return "a person"

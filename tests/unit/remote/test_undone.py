@@ -6,6 +6,7 @@ import pytest
 
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
+from runbook.remote.undone import UndoneChanges
 
 FILE, BACK = "file /etc/shop.conf", "rollback of /etc/shop.conf"
 DIFF = "--- /dev/null\n+++ /etc/shop.conf\n"
@@ -37,3 +38,9 @@ def changed(host, *labels):
 )
 def test_heading(results, verdict):
     assert ApplyResult("shop", Mode.APPLY, tuple(results)).arrange().heading == f"shop (apply): {verdict}"
+
+
+def test_a_rollback_whose_restart_was_skipped_is_not_whole():
+    steps = [("file /etc/a", "changed"), ("rollback of /etc/a", "changed"), ("rollback of service a", "skipped")]
+    results = [{"host": "node1", "step": label, "status": status} for label, status in steps]
+    assert UndoneChanges.of(results).describe() == "not fully rolled back on node1"
