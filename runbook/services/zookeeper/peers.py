@@ -34,7 +34,9 @@ def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcom
             return judge_blocked(blocked)
     elections = [link for link in links if link.packet.destination_port == site.zookeeper.election_port]
     deaf = {link.called.name: link for link in elections if link.is_refused}
-    if deaf.keys() - {host}:  # the listener of 3.4.6 ends after three errors, and only a restart brings it back
+    # The listener of 3.4.6 ends after three errors, and only a restart brings it back. If all members refuse, they
+    # listen at other addresses than those of the parameters.
+    if deaf.keys() - {host} and len(deaf) < len(serving):
         text = f"a new process may not rejoin: {'; '.join(f'{link} ({link.error})' for link in deaf.values())}"
         hint = f"open that port, or first restart ZooKeeper on {', '.join(deaf)}"
         if len(deaf) > 1:

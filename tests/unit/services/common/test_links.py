@@ -70,6 +70,7 @@ def modes(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         ({}, "-A INPUT -j own\n-A own -p tcp --dport 2888 -j REJECT", 2888),
         ({("node3", 3888): REFUSED}, "", 3888),
         ({("node2", 3888): REFUSED, ("node3", 3888): REFUSED}, "", 3888),
+        ({(name, 3888): REFUSED for name in NAMES}, "", None),  # they elect on another network
         ({("node2", 3888): REFUSED}, "", None),  # its own restart brings its listener back
     ],
 )
