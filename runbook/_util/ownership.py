@@ -1,4 +1,4 @@
-"""Who may use the files that a command leaves on this machine: the owner of their directory, and nobody else.
+"""Who may use the files that a command leaves on this machine: only the owner of their directory.
 
 A directory with the setgid bit is shared on purpose. Its group keeps the access that it has to that directory.
 """

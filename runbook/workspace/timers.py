@@ -210,7 +210,9 @@ def _require_notify(site: Site, directory: Path) -> None:
     command = _find_notify_command(site)
     if not command:
         hint = "write `notify: mailto:ADDRESS`; or `notify: /bin/true` if you watch the units in another way"
-        raise ParameterError([site.problem("notify", "required for the timers: nobody would hear of a failure", hint)])
+        raise ParameterError(
+            [site.problem("notify", "required for the timers: without it, a failure is not reported", hint)]
+        )
     if objection := objection_to_notify(command, directory):
         if site.notify:
             raise ParameterError([site.problem("notify", *objection)])

@@ -205,7 +205,7 @@ class ConsolePage:
             self._state.value = markup.catalog(self._index.state, summary)
 
     def _on_select_result(self, result: SearchResult) -> None:
-        """Open the repository of a search result. A tag is always read anew: the search may know a later push."""
+        """Open the repository of a search result. A tag is always read again: the search may know a later push."""
         if self._content is None or self._content.name != result.repository or result.reference is not None:
             self._open_repository(result.repository, result.reference)
 

@@ -128,7 +128,7 @@ def test_a_login_that_may_need_the_agent_is_named() -> None:
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        ({"notify": None}, "nobody would hear of a failure"),
+        ({"notify": None}, "without it, a failure is not reported"),
         ({"ssh": {"key": "../key", "passphrase": "env:PHRASE"}}, "so it lacks env:PHRASE"),
         ({"ssh": {"key": "../key", "passphrase": "file:absent"}}, "absent"),
     ],
