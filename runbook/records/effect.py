@@ -115,7 +115,7 @@ class NetEffect:
             subject = subject_of(edit.step)
             earlier = by_subject.setdefault((edit.step["host"], subject), [])
             for former in reversed([former for former in earlier if former.fate is Fate.STANDS]):
-                if edit.diff == f"-{subject.removeprefix('app ')}\n":  # the deletion of an app
+                if _replaces_whole(edit, former, subject):
                     former.fate = Fate.OVERTAKEN
                 elif combined := combine_diffs(former.diff, edit.diff):
                     edit.diff, former.fate = combined.diff, Fate.OVERTAKEN
@@ -124,3 +124,10 @@ class NetEffect:
                     if not edit.diff:
                         edit.fate = Fate.REVERTED
             earlier.append(edit)
+
+
+def _replaces_whole(edit: MadeChange, former: MadeChange, subject: str) -> bool:
+    """Return whether a change leaves nothing of a former one: it deletes its app, or repeats its restart."""
+    if subject.startswith("service "):
+        return former.section is not edit.section and edit.section.repeats(former.section)
+    return edit.diff == f"-{subject.removeprefix('app ')}\n"

@@ -12,8 +12,8 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield the changes that no longer stand, then the refusals. One that still counts is left to the failures."""
-    counted = {id(section) for _, section in record.sections if section.outcome.is_failure}
+    """Yield the changes that no longer stand, then the refusals. The one that ended a rollout is its failure."""
+    counted = {id(section) for chapter, section in record.sections if section.outcome.is_failure and not chapter.run}
     refusals = [refusal for refusal in record.effect.refusals if id(refusal.section) not in counted]
     changes = list_past_changes(record)
     idle = _list_reasons_without_effect(record, refusals)
@@ -22,6 +22,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     yield from format_past_changes(record, changes)
     for refusal in refusals:
         yield Line(describe_refusal(refusal, with_reason=record.has_several_motives), link="gates")
+        yield from (Line(row, 1, literal=True) for row in refusal.gate.get("values", "").splitlines())
     yield from (Line(f"no change is on record for the reason: {reason}") for reason in idle)
 
 

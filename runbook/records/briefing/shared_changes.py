@@ -45,6 +45,8 @@ class SharedChange:
         texts = []
         for step in self.steps:
             diff: str = self.diffs.get(step["host"], step.get("diff") or "") if with_diffs else ""
+            if record.is_sitting and self.motives and self.label.startswith("service ") and not record.verbose:
+                diff = ""  # it is about one restart; the files have the values of the whole sitting
             rows = diff.splitlines() if record.verbose else changed_rows(diff)
             texts.append((step["host"], ChangeText(step.get("summary", ""), tuple(rows))))
         if record.verbose:

@@ -42,6 +42,11 @@ class ShownRecord:
         return effect.of_chapter(self.only) if self.only else effect
 
     @property
+    def is_sitting(self) -> bool:
+        """Whether it shows several runs that a person has begun one by one."""
+        return self.only is None and sum("parameters" in run.started for run in self.history.chapters) > 1
+
+    @property
     def has_several_motives(self) -> bool:
         """Whether the heading cannot say who made each change and why, so that the change itself must."""
         operators = {attempt.operator for attempt in self.history.attempts}

@@ -36,14 +36,16 @@ def _arrange_for_terminal(record: ShownRecord) -> list[Line]:
 
 
 def _arrange_for_report(record: ShownRecord) -> list[Line]:
-    """Return the parts of the briefing in the order for a page: failures first."""
+    """Return the parts of the briefing in the order for a page: failures first, but a sitting's effect before them."""
+    effect = [list(_format_main_result(record)), list(past.lines(record))]
+    before, after = (effect, []) if record.is_sitting else ([], effect)
     return paragraphs(
         notes.unfinished(record),
+        *before,
         failures.lines(record),
         operations.conclusion(record),
         gates.lines(record),  # a long plan would push an outage off the screen
-        _format_main_result(record),
-        past.lines(record),
+        *after,
         [_format_outcome_line(record), *_format_remarks(record)],
         next_command.lines(record),
     )

@@ -255,6 +255,8 @@ class Approval:
             optional["rows"] = len(request.rows)
         if second is not None:
             optional["second"] = second
+        if not answer.approved and request.values:  # no step records what was not changed
+            optional["values"] = request.values_text
         emit(
             event="gate",
             name=request.name,

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from runbook.records import banner, report
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.briefing.whole import briefing
+from runbook.records.briefing.whole import briefing, report_summary
 from runbook.records.effect import Fate, NetEffect
 from runbook.records.filtering import Filtering
 from runbook.records.history import OPENED, History
@@ -155,8 +155,8 @@ def test_a_failed_apply_of_another_section_does_not_make_a_plan_incomplete():
 def test_a_failed_write_or_restart_is_rolled_back_without_the_good_one_before_it():
     failed = [step("file /etc/shop.cfg", "failed"), step("rollback of /etc/shop.cfg"), step("rollback of service shop")]
     history = history_of(run("good", edit("a=1", "a=2"), step("service shop")), run("bad", *failed, outcome="failed"))
-    standing = [item.step["step"] for item in NetEffect.of(history).standing]
-    assert standing == ["file /etc/shop.cfg", "service shop", "rollback of service shop"]
+    fates = {item.step["step"]: item.fate for item in NetEffect.of(history).edits}
+    assert fates == {"file /etc/shop.cfg": "stands", "service shop": "overtaken", "rollback of service shop": "stands"}
 
 
 def test_the_rollback_of_another_record_is_a_change():
@@ -245,3 +245,16 @@ def test_the_rollback_of_another_record_s_secret_is_no_part_of_an_own_one():
     foreign = step("rollback of /etc/secret") | {"summary": "undo the write of record r0"}
     history = history_of(run(None, edit("a=1", "a=2"), step("rollback of /etc/shop.cfg"), foreign))
     assert [item.step["step"] for item in NetEffect.of(history).standing] == ["rollback of /etc/secret"]
+
+
+def test_a_restart_is_overtaken_by_the_next_one_of_its_cell():
+    assert fates_of(step("service shop"), step("service shop")) == [Fate.OVERTAKEN, Fate.STANDS]
+
+
+def test_the_report_of_a_sitting_has_its_effect_and_refused_values_before_its_failures():
+    refused = run("a label", gate("refused") | {"values": "site: north → south"}, outcome="failed")
+    history = history_of(run("more", edit("a=1", "a=2")), refused)
+    text = "\n".join(plain(report_summary(ShownRecord(Path("r"), history, in_report=True)), 200))
+    assert (
+        text.index("a: 1 → 2") < text.index("it was asked for: a label") < text.index("north → south") < text.index("✗")
+    )
