@@ -30,7 +30,10 @@ ROOM_BY_HAND = 60
 
 def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield the lines for the changes that were made, then for the differences that remain, then for other drift."""
-    yield from _format_applied_changes(record, list_standing_changes(record))
+    standing = list_standing_changes(record)
+    if standing and record.is_sitting:
+        yield Line("In effect after all runs of this record:", style="dim")
+    yield from _format_applied_changes(record, standing)
     yield from _list_changes(record, list_differences(record), with_diffs=True)
     yield from _list_section_drift(record)
 

@@ -91,7 +91,8 @@ SITTING = history_of(
 
 
 def test_a_sitting_begins_with_its_net_effect_and_has_its_history_below():
-    assert briefed(SITTING)[:19] == [
+    assert briefed(SITTING)[:20] == [
+        "In effect after all runs of this record:",
         "Shop (2.1): changed on node1",
         "  reason: a name; restart approved by ann",
         "  ● file /etc/name: edit",
@@ -210,7 +211,7 @@ def test_the_filter_of_a_host_keeps_own_commands_and_apps():
 
 def test_the_reason_of_a_run_without_a_change_is_history():
     history = history_of(run("a look", mode="verify", outcome="ok"), run("a repair", step("x")))
-    assert briefed(history)[4:6] == ["History, not in effect:", "no change is on record for the reason: a look"]
+    assert briefed(history)[5:7] == ["History, not in effect:", "no change is on record for the reason: a look"]
 
 
 def fates_of(*steps):
