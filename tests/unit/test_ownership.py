@@ -6,15 +6,13 @@ import os
 import stat
 from pathlib import Path
 
-import pytest
-
 from runbook._util.ownership import give_to_owner
 from runbook.export import directory as export
 from runbook.records import closing
+from tests.support.needs import needs_root
 from tests.support.samples.records import small
 
 OTHER = 4711
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
 
 
 def leave_files(outputs: Path) -> list[Path]:
@@ -37,7 +35,7 @@ def test_a_setgid_directory_shares_them_with_its_group_alone(tmp_path: Path) -> 
     assert modes == {(True, 0o2770), (False, 0o660)}
 
 
-@as_root
+@needs_root
 def test_root_leaves_everything_to_the_owner_of_the_directory(tmp_path: Path) -> None:
     os.chown(tmp_path, OTHER, OTHER)
     killed = small(tmp_path / "outputs")
@@ -47,7 +45,7 @@ def test_root_leaves_everything_to_the_owner_of_the_directory(tmp_path: Path) ->
     assert {path.stat().st_uid for path in leave_files(tmp_path / "outputs")} == {OTHER}
 
 
-@as_root
+@needs_root
 def test_links_give_nothing_else_away(tmp_path: Path) -> None:
     record, foreign = tmp_path / "outputs" / "record", tmp_path / "foreign"
     record.mkdir(parents=True)

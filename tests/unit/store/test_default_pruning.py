@@ -23,6 +23,7 @@ from runbook.store.attempts import RestoreAttempt
 from runbook.store.ledger import LossLedger
 from runbook.store.readers import reading
 from runbook.store.rotation import name_series
+from tests.support.needs import needs_root
 from tests.support.samples.backups import command, made
 
 
@@ -230,7 +231,7 @@ def test_the_growth_of_a_store_includes_the_pieces_of_archives(store: Store, mon
     assert [finding.id for finding in report_space(store, backups)] == ["backup.store-filling"]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root writes into another user's store")
+@needs_root
 def test_root_leaves_everything_to_the_owner_of_the_store(tmp_path: Path) -> None:
     os.chown(tmp_path, 65534, 65534)
     store = Store.create(tmp_path / "new/store")
