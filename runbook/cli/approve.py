@@ -45,6 +45,8 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
         echo(folded(pd.DataFrame(content["table"])))
     if apps := GateCost.recorded(content).apps:
         echo(f"by app (not signed):\n{CostText().text(GateCost(apps=apps))}")
+    if values := content.get("values"):
+        echo(values)
     echo(f"plan: {content['plan']}")
     if content["reason"]:
         echo(f"reason: {content['reason']}")

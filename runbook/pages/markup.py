@@ -76,9 +76,11 @@ def error(failure: RunbookError | None) -> Markup:
 
 
 def question(request: GateRequest, texts: PageTexts = ENGLISH) -> Markup:
-    """Return the question at a gate, with its evidence."""
-    return Markup('<div class="rc-question"><h3>{}</h3><p class="rc-quiet">{}</p>{}</div>').format(
-        request.question, texts.gate.format(request.name), evidence(request.evidence, texts)
+    """Return the question at a gate, with its evidence and the values that the change sets."""
+    block = Markup('<pre class="rc-mono" style="white-space:pre-wrap;overflow-wrap:anywhere">{}</pre>')
+    values = block.format(request.values_text) if request.values else ""
+    return Markup('<div class="rc-question"><h3>{}</h3><p class="rc-quiet">{}</p>{}{}</div>').format(
+        request.question, texts.gate.format(request.name), evidence(request.evidence, texts), values
     )
 
 

@@ -131,6 +131,7 @@ def _build_payload(approval: SecondApproval, request: GateRequest, answer: GateA
         "question": request.question,
         "table": request.rows,
         **request.recorded_cost,
+        **({"values": request.values_text} if request.values else {}),
         "plan": request.plan,
         "reason": answer.reason,
         "asked": journal.utc_now(),

@@ -20,6 +20,7 @@ from runbook.records.history import History
 from runbook.records.journal import MALFORMED
 from runbook.records.record import RECORD, SEAL
 from runbook.remote.modes import DIFFERING, Mode, Status
+from runbook.remote.undone import subject_of
 
 FINDINGS = "findings"
 """What a list shows for the outcome `drift` of an operation, such as the daily check."""
@@ -34,6 +35,7 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     `findings` is set if only an operation gave the outcome `drift`. `reason` is why the operator started the run.
     `subjects` are the steps that changed, differed or failed, and the operator's commands. `places` are the names and
     addresses of their hosts, and the titles of their chapters. `session` is the title of a page's session.
+    `in_effect` has the labels of the changes that stand at its end (`NetEffect`).
     """
 
     record: str
@@ -60,6 +62,7 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     subjects: tuple[str, ...] = ()
     places: tuple[str, ...] = ()
     session: str = ""
+    in_effect: tuple[str, ...] = ()
 
     @property
     def ran(self) -> str:
@@ -147,11 +150,26 @@ def _read_row(directory: Path, known: RecordRow | None) -> RecordRow:
         if closed and known is not None and seal and known.seal == seal:
             return known
         data = files.read(directory / RECORD) if closed else _derive_record_json(directory)
-        return _build_row(name, from_json(data, _ListedRecord), closed, seal)
+        content = from_json(data, _ListedRecord)
+        row = _build_row(name, content, closed, seal)
+        return msgspec.structs.replace(row, in_effect=_list_standing_changes(directory, content))
     except RecordError as error:
         return RecordRow(record=name, closed=closed, problem=error.message)
     except (OSError, *MALFORMED) as error:
         return RecordRow(record=name, closed=closed, problem=f"{directory / RECORD}: cannot be read: {error}")
+
+
+def _list_standing_changes(directory: Path, content: _ListedRecord) -> tuple[str, ...]:
+    """Return the labels of a record's net effect. Its journal is read only if one change may have undone another."""
+    sections = (section for chapter in content.chapters for section in chapter.sections)
+    steps = [step for section in sections for step in section.steps if step.status == Status.CHANGED]
+    labels = [step.step for step in steps]
+    if len({(step.host, subject_of({"step": step.step})) for step in steps}) < len(steps):
+        from runbook.records.effect import NetEffect  # imports pydantic, which most lists do without
+
+        with suppress(RecordError):  # `record verify` reports a damaged journal
+            labels = [change.step["step"] for change in NetEffect.of(record.history_of(directory)).standing]
+    return tuple(dict.fromkeys(labels))
 
 
 def _derive_record_json(directory: Path) -> bytes:

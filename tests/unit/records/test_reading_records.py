@@ -378,3 +378,13 @@ def test_damaged_index_is_replaced(tmp_path: Path) -> None:
     (tmp_path / index.INDEX).write_text(index.render([]).replace(">[]<", '>[{"record": 5}]<'))
     index.write(tmp_path)
     assert len(index._read_cached_rows(tmp_path)) == 1
+
+
+def test_the_index_names_only_the_changes_that_are_in_effect(tmp_path: Path) -> None:
+    directory = begin(tmp_path)
+    steps = [step("node1", label, "changed") for label in ("file /etc/good", "file /etc/bad", "rollback of /etc/bad")]
+    write(directory, *chapter("1", "ZooKeeper", Mode.APPLY, "changed", *section("1.1", "Files", "changed", *steps)))
+    closing.close(directory)
+    (row,) = index.rows(tmp_path)
+    assert (row.changed, row.in_effect) == (1, ("file /etc/good",))
+    assert "file /etc/bad" in row.subjects

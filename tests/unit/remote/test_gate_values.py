@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from runbook import secrets
+from runbook.pages import markup
 from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.gates import values
@@ -49,3 +50,14 @@ def test_values_are_masked_and_abridged_and_change_no_hash():
     assert request.values_text.startswith("a: step 0\n  +*** ␛[2J\n")
     assert request.values_text.endswith("  and 1 more line, which a plan shows\nand 2 more changes, which a plan shows")
     assert request.consequences == replace(request, values=()).consequences
+
+
+def test_the_question_of_a_page_has_the_values():
+    asked = []
+
+    def answer(request, require_reason):
+        asked.append(request)
+        return GateAnswer(True, "terminal")
+
+    api.run(Scale(), {"instances": "1"}, Mode.APPLY, Approval(terminal=answer))
+    assert "instances: 1 → 3" in markup.question(asked[0])
