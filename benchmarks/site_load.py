@@ -98,10 +98,7 @@ def main(hosts: int, apps: int, save: bool) -> None:
             return path
 
         text = parameters(hosts)
-        sites = {
-            "Site.load": written("hosts.yml", text),
-            "Site.load, unusual YAML (a tab)": written("tab.yml", f"{text}#\t\n"),
-        }
+        sites = {"Site.load": written("hosts.yml", text)}
         sheets = [compare(f"{hosts:,} hosts", sites, text)]
 
         definitions = [app(number) for number in range(apps)]

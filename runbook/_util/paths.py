@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import codecs
 import errno
+import io
+import json
 import os
 import re
 import shlex
@@ -234,8 +235,6 @@ def may_import_from_here() -> bool:
 class NotText(ValueError):
     """Bytes whose encoding cannot be known. `line` counts from 1. The message quotes nothing of them."""
 
-    hint = "save the file as UTF-8"
-
     def __init__(self, message: str, line: int) -> None:
         super().__init__(message, line)
         self.message, self.line = message, line
@@ -244,40 +243,12 @@ class NotText(ValueError):
         return f"line {self.line}: {self.message}"
 
 
-_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark it begins with
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
-
-
-def decode(content: bytes, *, comments: bool = False) -> str:
+def decode(content: bytes, errors: str = "strict") -> str:
     """Return the text of a file that a person wrote, without byte order mark, and with each line end as a newline.
 
-    UTF-8 is read, and UTF-16 and UTF-32 as Notepad and PowerShell write them. Other encodings cannot be told apart, so
-    none is guessed. If the format has `comments` that begin with `#`, those may have any encoding that extends ASCII;
-    their bytes become U+FFFD. Raises NotText.
+    The encodings are those of `json.loads`: UTF-8, UTF-16 and UTF-32. `errors` is that of `open`. Raises NotText.
     """
-    encoding = _detect_encoding(content)
-    content = content.removeprefix(codecs.BOM_UTF8)
     try:
-        text = content.decode(encoding)
+        return io.TextIOWrapper(io.BytesIO(content), json.detect_encoding(content), errors).read()
     except UnicodeDecodeError as error:
-        if encoding != "utf-8" or not comments:
-            line = content[: error.start].decode(encoding, "replace").count("\n") + 1
-            raise NotText(f"not {encoding.upper()} text", line) from None
-        text = content.decode("ascii", "replace")
-        for line, words in enumerate(text.split("\n"), 1):
-            if "\ufffd" in re.split(r"(?:^|\s)#", words, maxsplit=1)[0]:
-                raise NotText("not UTF-8 text", line) from None
-    return re.sub(r"\r\n?", "\n", text)
-
-
-def _detect_encoding(content: bytes) -> str:
-    """Return the encoding that the first bytes show. UTF-16 without a mark has a zero byte in each ASCII character."""
-    if re.match(rb"([^\0]\0){2}", content) and not content.startswith(codecs.BOM_UTF16_LE):
-        return "utf-16-le"
-    if re.match(rb"(\0[^\0]){2}", content):
-        return "utf-16-be"
-    return next((encoding for mark, encoding in _MARKS if content.startswith(mark)), "utf-8")
+        raise NotText(f"not {error.encoding.upper()} text", error.object.count(b"\n", 0, error.start) + 1) from None

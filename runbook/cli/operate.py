@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -42,29 +41,22 @@ parameters_option = click.option(
 
 def _parse_value(name: str, text: str, default: object) -> Any:
     """Read a value as YAML. If the notebook's default is a string, keep it as written, unless it is a `[list]`."""
-    from ruamel.yaml import YAML
-    from ruamel.yaml.error import YAMLError
+    from runbook.errors import COMMAND_LINE, ParameterError
+    from runbook.site import yaml_source
 
     if isinstance(default, str) and not text.startswith("["):
         return text
     try:
-        value = YAML(typ="safe").load(text)
-    except (YAMLError, ValueError) as error:
-        raise click.BadParameter(f"{name}: not valid YAML: {text!r}", param_hint="'-p'") from error
-    if isinstance(value, list | dict):
-        _refuse_cut_values(name, text)
-    return text if isinstance(value, date) else value  # a notebook gets times as texts
-
-
-def _refuse_cut_values(name: str, text: str) -> None:
-    """Raise ParameterError if YAML has split an unquoted value of `text` at a comma."""
-    from runbook.errors import COMMAND_LINE, ParameterError
-    from runbook.site import yaml_commas, yaml_source
-
-    file, _ = yaml_source.parse_apps(text, COMMAND_LINE)
-    for problem in file.problems:
-        if problem.message == yaml_commas.CUT:
-            raise ParameterError.of(COMMAND_LINE, f"-p {name}: {problem.field}", problem.message, problem.hint)
+        file, value = yaml_source.parse_apps(text, COMMAND_LINE)
+    except ParameterError as error:
+        raise click.BadParameter(
+            f"{name}: not valid YAML: {text!r}; {error.problems[0].hint}", param_hint="'-p'"
+        ) from error
+    if file.problems:
+        problem = file.problems[0]
+        field = f"-p {name}: {problem.field}".removesuffix(": ")
+        raise ParameterError.of(COMMAND_LINE, field, problem.message, problem.hint)
+    return value
 
 
 def validated_parameters(name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:

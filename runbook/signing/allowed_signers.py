@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
-from runbook._util.paths import NotText, decode, read_regular
+from runbook._util.paths import decode, read_regular
 from runbook.errors import SigningError
 from runbook.signing.keys import TYPE, SshPublicKey, fingerprint
 
@@ -66,10 +66,9 @@ class AllowedSigners:
         ssh-keygen, the single value of an option needs no quotes.
         """
         try:
-            text = decode(read_regular(path, LARGEST), comments=True)
-        except (OSError, NotText) as error:
-            reason = error.strerror if isinstance(error, OSError) else error
-            raise SigningError(f"{path}: cannot be read: {reason}", "name an allowed signers file") from error
+            text = decode(read_regular(path, LARGEST), errors="replace")  # comments may have any encoding
+        except OSError as error:
+            raise SigningError(f"{path}: cannot be read: {error.strerror}", "name an allowed signers file") from error
         lines = ((number, line.strip()) for number, line in enumerate(text.splitlines(), 1))
         return cls(path, tuple(_parse_line(path, number, line) for number, line in lines if line and line[0] != "#"))
 
@@ -113,6 +112,8 @@ def _parse_signer(number: int, fields: Sequence[str]) -> AllowedSigner:
         raise ValueError("no valid public key: it is missing, damaged, or does not match the key type before it")
     if position == 0:
         raise ValueError("no principals before the key")
+    if "\ufffd" in "".join(fields[:position]):
+        raise SigningError("not UTF-8 text", "save the file as UTF-8")
     principals = fields[0].strip('"')
     if all(pattern.startswith("!") or not pattern for pattern in principals.split(",")):
         raise SigningError(

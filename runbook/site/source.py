@@ -29,6 +29,7 @@ class ParameterFile:
     `refused` contains the locations of values that cannot be used; in `data` these values may be None. `written`
     has numbers and booleans as the file spells them. With `any_key`, keys may have invisible characters, such as a
     tab: the caller checks them. `omitted` has the keys without a value, which are None like a written `null`.
+    In JSON, every line is 0.
     """
 
     path: Path
@@ -88,7 +89,7 @@ class ParameterFile:
         character = characters.hidden(key or "")
         if key is not None and character is None:
             return True
-        place = (*location, f"(key in line {line})")
+        place = (*location, f"(key in line {line})" if line else "(key)")
         self.lines[place] = line
         if character:
             self.refuse(place, f"the key {characters.describe_hidden(character)}", "remove the character")
@@ -138,11 +139,12 @@ def unreadable(path: Path, line: int, message: str, hint: str) -> ParameterError
     return ParameterError.of(path, "", message, hint, line=line)
 
 
-def read_text(path: Path, largest: int = LARGEST_FILE) -> str:
+def read_text(path: Path, largest: int = LARGEST_FILE, errors: str = "replace") -> str:
     """Return the text of a file that a person wrote; `runbook._util.paths.decode` names the encodings.
 
-    Raises ParameterError if it cannot be read, is not a regular file (a device or a FIFO would never end), is longer
-    than `largest` bytes, or has an encoding that cannot be known.
+    By default, bytes of another encoding become U+FFFD, which the parser of YAML accepts only in comments. Raises
+    ParameterError if the file cannot be read or decoded, is not a regular file (a device or a FIFO would never end), or
+    is longer than `largest` bytes.
     """
     try:
         content = read_regular(path, largest)
@@ -153,17 +155,6 @@ def read_text(path: Path, largest: int = LARGEST_FILE) -> str:
             hint = "check that this is the right file; if it defines apps, spread them over several files"
         raise unreadable(path, 0, message, hint) from error
     try:
-        return decode(content, comments=True)
+        return decode(content, errors)
     except NotText as error:
-        message, hint = error.message, error.hint
-        if message == "not UTF-8 text" and (character := _find_gb18030_character(content.split(b"\n")[error.line - 1])):
-            message += f", and its encoding cannot be known: in GB18030 or GBK, the line contains '{character}'"
-            hint += "; if that character is right: iconv -f GB18030 -t UTF-8"
-        raise unreadable(path, error.line, message, hint) from None
-
-
-def _find_gb18030_character(line: bytes) -> str | None:
-    """Return the first character beyond ASCII that a line has in GB18030; None if it is no such text."""
-    text = line.decode("gb18030", "replace")
-    character = next((char for char in text if not char.isascii()), None)
-    return None if character is None or characters.hidden(character) else character
+        raise unreadable(path, error.line, error.message, "save the file as UTF-8") from None

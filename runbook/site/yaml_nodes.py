@@ -1,14 +1,9 @@
-"""The tree of a YAML document, as both parsers return it."""
+"""The tree of a YAML document."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
-
-from runbook.errors import ParameterError
-from runbook.site.limits import DEEPEST
-from runbook.site.source import unreadable
 
 
 @dataclass(slots=True, eq=False)
@@ -46,9 +41,3 @@ class SequenceNode(YamlNode):
 @dataclass(slots=True, eq=False)
 class MappingNode(YamlNode):
     """`value` is a list of pairs of nodes: key and value."""
-
-
-def too_deep(path: Path, line: int) -> ParameterError:
-    """Return the error for a document that is nested beyond the limit."""
-    message = f"more than {DEEPEST} lists or mappings inside each other"
-    return unreadable(path, line, message, "look for brackets that are not closed, or an alias inside its own anchor")

@@ -11,11 +11,10 @@ import re
 from pathlib import Path
 from typing import Any
 
-from runbook.errors import ParameterError
-from runbook.site import characters, yaml_commas, yaml_libyaml
-from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, MOST_YAML_VALUES, SMALLEST
+from runbook.site import characters, yaml_commas, yaml_errors, yaml_parser
+from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, SMALLEST
 from runbook.site.source import Location, ParameterFile, as_location, read_text, unreadable
-from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode, too_deep
+from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode
 
 __all__ = [
     "DEEPEST",
@@ -31,9 +30,6 @@ __all__ = [
     "read_text",
 ]
 
-_BEFORE_A_VALUE = (",", "[", "{", *(mark + blank for mark in "-:?" for blank in " \t\r\n"))
-"""Counting these takes no memory, whereas the parsers need it for each value before they return any."""
-
 
 def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile:
     """Return the content of a YAML mapping. `path` is the name of the file in messages.
@@ -41,7 +37,7 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
     A key `x-…` at the top level that holds an anchor is left out, as in Docker Compose. Problems of single values are
     collected in the result. Raises ParameterError for a text that is not a YAML mapping.
     """
-    root = _compose_tree(text, path)
+    root = yaml_parser.compose(text, path)
     file = ParameterFile(path, lines={(): 1})
     if root is None or root.kind == "null":
         if may_be_empty:
@@ -49,7 +45,9 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
         hint = "write `name` and `hosts`, or create a parameter file with `runbook init` or `runbook adopt`"
         raise unreadable(path, 1, "the file is empty", hint)
     if not isinstance(root, MappingNode) or root.kind != "map":
-        raise _build_no_mapping_error(text, path, root.line)
+        hint = "write `key: value` lines at the top level"
+        mistyped = yaml_errors.mistyped(text, path, root.line)
+        raise mistyped or unreadable(path, root.line, "the file is not a mapping", hint)
     root.value = [(key, value) for key, value in root.value if not _is_template(key, value)]
     file.data = _Builder(file, text, apps=("apps",)).value(root, ())
     return file
@@ -57,32 +55,13 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
 
 def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[ParameterFile, Any]:
     """Return the lines and problems of a YAML file with apps, and its data, of any type. Raises ParameterError."""
-    root = _compose_tree(text, path)
+    root = yaml_parser.compose(text, path)
     file = ParameterFile(path, any_key=any_key)
     return file, None if root is None else _Builder(file, text, apps=()).value(root, ())
 
 
 def _is_template(key: YamlNode, value: YamlNode) -> bool:
     return isinstance(key.value, str) and key.value.startswith("x-") and value.anchor is not None
-
-
-def _compose_tree(text: str, path: Path) -> YamlNode | None:
-    """Return the node tree of a YAML text, by libyaml or else ruamel.yaml; None if empty. Raises ParameterError."""
-    if sum(map(text.count, _BEFORE_A_VALUE)) > MOST_YAML_VALUES:
-        message = f"more than {MOST_YAML_VALUES:,} values, counted by their punctuation"
-        raise unreadable(path, 0, message, "spread the apps over several files")
-    if root := yaml_libyaml.compose(text):
-        return root
-    from runbook.site import yaml_ruamel  # its import takes longer than reading most files
-
-    return yaml_ruamel.compose(text, path)
-
-
-def _build_no_mapping_error(text: str, path: Path, line: int) -> ParameterError:
-    from runbook.site.yaml_ruamel import mistyped
-
-    hint = "write `key: value` lines at the top level"
-    return mistyped(text, path, line) or unreadable(path, line, "the file is not a mapping", hint)
 
 
 # values
@@ -140,7 +119,7 @@ class _Builder:
     def _count_aliased(self, node: YamlNode, depth: int) -> None:
         """Mark a node as built, and count it if it is repeated. Raises ParameterError beyond the limits."""
         if depth > DEEPEST:
-            raise too_deep(self._file.path, node.line)
+            raise yaml_errors.too_deep(self._file.path, node.line)
         if id(node) in self._built:
             self._aliased_values += 1
             self._aliased_text += len(node.value) if isinstance(node, ScalarNode) else 0

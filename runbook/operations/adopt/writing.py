@@ -32,7 +32,7 @@ HEADER = """\
 """
 WIDTH = 120
 MOST_IN_YAML = 20
-"""The largest number of apps under `apps`. Each chapter reads the parameters, and reads JSON 15 times as fast."""
+"""The largest number of apps under `apps`. Each chapter reads the parameters, and reads JSON faster."""
 
 
 def text(data: Section, notes: Mapping[Location, str]) -> str:
@@ -88,6 +88,8 @@ def _convert_for_yaml(value: Any, model: type[BaseModel] | None, place: Location
         return int(value)
     if isinstance(value, str) and (lookalike(value) or as_switch(value) != value):
         return DoubleQuotedScalarString(value)  # without quotes, it reads as mistyped punctuation, or as a switch
+    if isinstance(value, str) and re.search(r"^[:?]|:\?|[\x85\u2028\u2029]", value):
+        return DoubleQuotedScalarString(value)  # without quotes and escapes, libyaml refuses it
     if isinstance(value, list | tuple):
         items = CommentedSeq(_convert_for_yaml(item, None, (*place, index), notes) for index, item in enumerate(value))
         if not any(isinstance(item, Mapping) for item in value):

@@ -25,7 +25,7 @@ from runbook import settings as operator_settings
 from runbook._util.paths import NotText, decode
 from runbook.cli import main
 from runbook.cli.common import cut_off
-from runbook.errors import ParameterError, SecretError
+from runbook.errors import ParameterError, SecretError, SigningError
 from runbook.secrets import SecretReference
 from runbook.signing import allowed_signers
 from runbook.site import Site, json_source, limits, read_apps
@@ -110,9 +110,18 @@ def test_gb18030_works_in_comments_and_is_named_in_values(tmp_path: Path) -> Non
     file.write_bytes(SITE.encode("gb18030"))
     assert Site.load(file).masked() == parsed(SITE)
     file.write_bytes(SITE.replace("Anna", "张三").encode("gb18030"))
-    assert re.fullmatch(r"20: : not UTF-8 text, .* GB18030 .* '张'", refusal(lambda: Site.load(file)))
+    assert refusal(lambda: Site.load(file)) == "20: : not UTF-8 text"
     file.write_bytes(SITE.replace("Anna", "'no. # 张三'").encode("gb18030"))
-    assert "20: apps.web.labels.owner: contains a character that is not UTF-8" in refusal(lambda: Site.load(file))
+    assert refusal(lambda: Site.load(file)) == "20: : not UTF-8 text"
+    (tmp_path / "web.json").write_bytes(APP.encode("gb18030"))
+    assert refusal(lambda: read_apps(tmp_path / "web.json")) == "4: : not UTF-8 text"
+
+
+def test_gb18030_works_in_comments_of_signers_and_is_named_in_principals(tmp_path: Path) -> None:
+    key = Ed25519PrivateKey.generate().public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
+    (tmp_path / "signers").write_bytes(f"# 张三\nanna {key} 张三\n张三 {key}\n".encode("gb18030"))
+    with pytest.raises(SigningError, match="signers:3: not UTF-8 text"):
+        allowed_signers.AllowedSigners.load(tmp_path / "signers")
 
 
 @pytest.mark.parametrize("text", ["Correct horse 1 \n", " Correct horse 1", "Correct horse 1\u3000", "\u200bhorse"])
@@ -139,7 +148,7 @@ def test_empty_settings_are_no_settings(text: str, tmp_path: Path, monkeypatch: 
     [
         ("port: 22", "port: 22\t"),
         ("port: 22", "port:\t22 \t# ssh"),
-        ("port: 22", "port: 22\n\t\n\t# note"),
+        ("port: 22", "port: 22\n\n  #\tnote"),
         ("ssh:", "ssh:\t"),
         ("mem: 2048", "mem: 2G"),
         ("mem: 2048", "mem: 2048 MB"),
@@ -398,7 +407,8 @@ def test_any_edit_of_an_app_file(scratch: Path, edits: list[tuple[float, int, st
 @SEEDED
 @given(JSON, st.sampled_from([None, 1]))
 def test_any_json_is_read_as_the_standard_library_reads_it(scratch: Path, data: Any, indent: int | None) -> None:
-    assert json_source.parse_apps(json.dumps(data, indent=indent), Path("x.json"))[1] == data
+    (scratch / "x.json").write_text(json.dumps(data, indent=indent), encoding="utf-8")
+    assert json_source.load_apps(scratch / "x.json")[1] == data
     for content in (data, {"id": "a", **data} if isinstance(data, dict) else {"id": "a", "dependencies": data}):
         (scratch / "x.json").write_text(json.dumps(content), encoding="utf-8")
         assert_loads_or_explains(lambda: read_apps(scratch / "x.json"))
@@ -406,9 +416,9 @@ def test_any_json_is_read_as_the_standard_library_reads_it(scratch: Path, data: 
 
 @SEEDED
 @given(st.sampled_from([b"", codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF32_BE]), st.binary(), st.booleans())
-def test_any_bytes_are_text_or_have_a_line(mark: bytes, content: bytes, comments: bool) -> None:
+def test_any_bytes_are_text_or_have_a_line(mark: bytes, content: bytes, lenient: bool) -> None:
     try:
-        text, line = decode(mark + content, comments=comments), 1
+        text, line = decode(mark + content, "replace" if lenient else "strict"), 1
     except NotText as error:
         text, line = "", error.line
     assert b"\r" not in text.encode()
