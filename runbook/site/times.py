@@ -1,4 +1,8 @@
-"""The one reader of times that people type. It accepts the dates with times that the commands print."""
+"""The one reader of times that people type. It accepts the dates with times that the commands print.
+
+The manual offers `today 14:05`, `yesterday`, `14:05`, `2026-11-30 14:05 UTC` and `2 hours ago` for choosing a backup.
+`datetime.fromisoformat` refuses each of them, so it only gets the date and the time of day.
+"""
 
 from __future__ import annotations
 

@@ -246,7 +246,7 @@ def test_groups_are_flattened_and_ordered() -> None:
     assert loaded.undeclared_dependencies(web) == ("/auth",)
     assert (loaded.app_origin("front"), loaded.app_origin(web)) == (
         "demo.yml:4",
-        f"{Path.cwd()}/apps/product.json at apps[0]",
+        f"{Path.cwd()}/apps/product.json at groups[0].apps[0]",
     )
 
 
