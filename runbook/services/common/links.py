@@ -6,12 +6,12 @@ A firewall that has lost a rule keeps the established connections. So a daemon w
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
-from runbook.facts import Found, HostFacts, Missing
+from runbook.facts import Found, HostFacts, Missing, Unknown
 from runbook.facts.firewall import FilterRule, FilterRules, FilterTable, Packet
 from runbook.facts.names import NameAddresses
 from runbook.facts.reaching import ConnectionFault
@@ -44,6 +44,10 @@ class Link:
         """Why the connection fails; empty if it works, or if the caller cannot be asked."""
         answer = self.caller[self.attempt]
         return answer.value if isinstance(answer, Found) else ""
+
+    @property
+    def route(self) -> Route:
+        return self.caller.name, self.called.name, self.packet.destination_port
 
     def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule, str]]:
         """Yield the host, the iptables rule and the command to bypass it, for each rule that blocks this link."""
@@ -102,37 +106,69 @@ def _is_refused_by_rule(link: Link, links: Sequence[Link]) -> bool:
     return bool(refusing - {(host, rule) for other in opened for host, rule, _ in other.blocking_rules()})
 
 
-def list_links(hosts: Hosts, routes: Iterable[Route]) -> list[Link]:
-    """Return a link for each route between two hosts. Nothing is opened."""
+@dataclass(frozen=True)
+class TriedRoutes:
+    """The links that were tried, those of them that are blocked, and why each other route could not be tried."""
+
+    links: Sequence[Link]
+    blocked: Sequence[Link]
+    untried: Mapping[Route, str]
+
+    def without(self, routes: Collection[Route]) -> TriedRoutes:
+        return TriedRoutes(
+            [link for link in self.links if link.route not in routes],
+            [link for link in self.blocked if link.route not in routes],
+            {route: cause for route, cause in self.untried.items() if route not in routes},
+        )
+
+    def judge(self) -> CheckOutcome:
+        """Return the outcome for a restart that needs all these routes."""
+        if self.blocked:
+            return _describe_blocked(self.blocked)
+        if not self.untried:
+            return CheckOutcome(True, "no connection that the new process needs is blocked")
+        causes = first(list(dict.fromkeys(self.untried.values())), 3)
+        text = f"could not try the connections of a new process: {causes}"
+        hint = "check that SSH reaches these hosts, and that they resolve each other's addresses"
+        return CheckOutcome(False, text, hint=hint, evaluated=False)
+
+
+def try_routes(hosts: Hosts, routes: Iterable[Route]) -> TriedRoutes:
+    """Open and close a connection for each route between two hosts of the site."""
     known = {host.name for host in hosts.site.hosts}
     routes = [route for route in dict.fromkeys(routes) if route[0] != route[1] and known.issuperset(route[:2])]
     names = dict.fromkeys(name for caller, called, _ in routes for name in (caller, called))
     readings = {name: hosts.reading(name) for name in names}
-    links = []
+    links, untried = [], {}
     for caller, called, port in routes:
         source = address_of(readings[called], hosts.site.host(caller))
+        # The source only selects rules of iptables, so the caller's own view of it is enough.
+        source = source or address_of(readings[caller], hosts.site.host(caller))
         destination = address_of(readings[caller], hosts.site.host(called))
         if source and destination:
             links.append(Link(readings[caller], readings[called], Packet(source, destination, port)))
-    return links
+        else:
+            unresolved = hosts.site.host(caller if destination else called).address
+            untried[caller, called, port] = f"{caller} did not resolve {unresolved}"
+    blocked = find_blocked(links)
+    for link in links:
+        if isinstance(answer := link.caller[link.attempt], Unknown):
+            untried[link.route] = f"{link.caller.name}: {answer}"
+    return TriedRoutes([link for link in links if link.route not in untried], blocked, untried)
 
 
 def check_routes(hosts: Hosts, routes: Collection[Route], client: str) -> CheckOutcome:
-    """Check that none of `routes` is blocked, and that the host `client` reaches a member of ZooKeeper."""
+    """Check that all `routes` are open, and that the host `client` reaches a member of ZooKeeper."""
     site = hosts.site
-    members = [member.name for member in site.having("zookeeper")]
-    to_zookeeper = [(client, member, site.zookeeper.client_port) for member in members]
-    blocked = find_blocked(list_links(hosts, [*routes, *to_zookeeper]))
-    needed = [link for link in blocked if link.packet.destination_port != site.zookeeper.client_port]
-    if members and len(blocked) - len(needed) == len(members):
-        return judge_blocked(blocked)
-    return judge_blocked(needed)
+    to_zookeeper = {(client, member.name, site.zookeeper.client_port): None for member in site.having("zookeeper")}
+    tried = try_routes(hosts, [*routes, *to_zookeeper])
+    if to_zookeeper.keys() - {link.route for link in tried.blocked} - tried.untried.keys():
+        return tried.without(to_zookeeper).judge()
+    return tried.judge()
 
 
-def judge_blocked(blocked: Sequence[Link]) -> CheckOutcome:
-    """Return the outcome for a restart that needs these blocked links, with the commands that open them."""
-    if not blocked:
-        return CheckOutcome(True, "no connection that the new process needs is blocked")
+def _describe_blocked(blocked: Sequence[Link]) -> CheckOutcome:
+    """Return the refusal of a restart that needs these blocked links, with the commands that open them."""
     commands: dict[str, dict[str, None]] = {}
     for link in blocked:
         for host, _, command in link.blocking_rules():

@@ -8,11 +8,15 @@ from __future__ import annotations
 
 from itertools import permutations
 
+from runbook.facts import Missing
+from runbook.facts.reaching import ConnectionFault
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.configured import connected
-from runbook.services.common.links import Route, find_blocked, judge_blocked, list_links
+from runbook.services.common.links import Link, Route, try_routes
 from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.config import ServerLine
+from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 
 
@@ -29,17 +33,24 @@ def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcom
         if called.votes:
             routes.append((caller.host, called.host, site.zookeeper.quorum_port))
     with connected(site, hosts) as reachable:
-        links = list_links(reachable, routes)
-        if blocked := find_blocked(links):
-            return judge_blocked(blocked)
-    elections = [link for link in links if link.packet.destination_port == site.zookeeper.election_port]
-    deaf = {link.called.name: link for link in elections if link.is_refused}
-    # The listener of 3.4.6 ends after three errors, and only a restart brings it back. If all members refuse, they
-    # listen at other addresses than those of the parameters.
-    if deaf.keys() - {host} and len(deaf) < len(serving):
+        tried = try_routes(reachable, routes)
+        if not (outcome := tried.judge()).holds:
+            return outcome
+        elections = [link for link in tried.links if link.packet.destination_port == site.zookeeper.election_port]
+        deaf = {link.called.name: link for link in elections if link.is_refused and not _elects_elsewhere(site, link)}
+    # The listener of 3.4.6 ends after three errors, and only a restart brings it back.
+    if deaf.keys() - {host}:
         text = f"a new process may not rejoin: {'; '.join(f'{link} ({link.error})' for link in deaf.values())}"
         hint = f"open that port, or first restart ZooKeeper on {', '.join(deaf)}"
         if len(deaf) > 1:
             hint += ", by hand and in a row: the quorum may be lost until the last is back"
         return CheckOutcome(False, text, hint=hint)
-    return judge_blocked([])
+    return outcome
+
+
+def _elects_elsewhere(site: Site, link: Link) -> bool:
+    """Return whether the caller reaches the election port that its zoo.cfg names, as on a second network."""
+    servers = RunningMember.read(site, link.caller).in_force.servers
+    line = ServerLine.parse(servers.get(f"server.{site.host(link.called.name).myid}", ""))
+    attempts = [ConnectionFault(address, port) for address, _, port in (line.addresses if line else ()) if port]
+    return any(isinstance(link.caller[attempt], Missing) for attempt in attempts)

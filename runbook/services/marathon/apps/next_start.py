@@ -131,7 +131,7 @@ def require_successors(site: Site, host: str, change: Change) -> None:
     try:
         with Marathon.of(site, timeouts=_TIMEOUTS) as marathon:
             apps = [MarathonApp.of(app) for app in marathon.apps_with_tasks() if app["id"] in names]
-    except ServiceError:
+    except NOT_ANSWERING:
         return
     without = [host] if "stop" in change.actions else []
     missing = find_missing_images(site, (app for app in apps if app.instances), without)

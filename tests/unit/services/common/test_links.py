@@ -7,15 +7,19 @@ from types import SimpleNamespace
 
 import pytest
 
+from runbook.facts import Unknown
 from runbook.facts.fact import Fetched
 from runbook.facts.firewall import FilterRules
+from runbook.facts.names import NameAddresses
 from runbook.facts.reaching import ConnectionFault
 from runbook.services.common.links import check_routes
 from runbook.services.marathon.daemon import checks as marathon
 from runbook.services.mesos.master import guards as masters
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.peers import can_rejoin
+from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 from tests.support.models.host import ModelHost
 
@@ -35,10 +39,17 @@ def hosts_with(faults: dict[tuple[str, int], str], rules: str = "") -> SimpleNam
         host = ModelHost(name)
         own = rules if name == "node3" else ""
         host.given[FilterRules] = FilterRules().read(Fetched(0, f"-P INPUT ACCEPT\n-P OUTPUT ACCEPT\n{own}\n"))
-        host.given[ConnectionFault] = lambda fact: faults.get((SITE.names[fact.address], fact.port))
+        host.given[ConnectionFault] = lambda fact: faults.get((SITE.names.get(fact.address, fact.address), fact.port))
+        host.given[NameAddresses] = lambda fact: None
         return host.facts()
 
     return SimpleNamespace(site=SITE, reading=reading)
+
+
+def elect_on(monkeypatch: pytest.MonkeyPatch, prefix: str) -> None:
+    """Let the members run with a zoo.cfg whose addresses have this prefix."""
+    config = ZooCfg("".join(f"server.{number}={prefix}{number}:2888:3888\n" for number in "123"))
+    monkeypatch.setattr(RunningMember, "read", lambda *_: RunningMember("7", "java", config))
 
 
 @pytest.fixture
@@ -50,6 +61,7 @@ def modes(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         return SimpleNamespace(members=members)
 
     monkeypatch.setattr(Ensemble, "ask", ask)
+    elect_on(monkeypatch, "198.51.100.1")
     return modes
 
 
@@ -70,7 +82,7 @@ def modes(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
         ({}, "-A INPUT -j own\n-A own -p tcp --dport 2888 -j REJECT", 2888),
         ({("node3", 3888): REFUSED}, "", 3888),
         ({("node2", 3888): REFUSED, ("node3", 3888): REFUSED}, "", 3888),
-        ({(name, 3888): REFUSED for name in NAMES}, "", None),  # they elect on another network
+        ({(name, 3888): REFUSED for name in NAMES}, "", 3888),
         ({("node2", 3888): REFUSED}, "", None),  # its own restart brings its listener back
     ],
 )
@@ -107,3 +119,25 @@ def test_masters_and_marathon_need_their_ports(monkeypatch: pytest.MonkeyPatch, 
     assert masters.can_rejoin(SITE, "node2", to_master).holds is (closed is None)
     assert marathon._can_rejoin(to_marathon, SITE.hosts[1], cluster).holds is (closed is None)
     assert marathon._can_rejoin(to_master, SITE.hosts[1], cluster).holds is (closed != "node1")
+
+
+@pytest.mark.parametrize(("elsewhere", "holds"), [({}, True), ({("203.0.113.3", 3888): REFUSED}, False)])
+def test_members_may_elect_on_the_network_of_their_zoo_cfg(modes, monkeypatch, elsewhere, holds: bool) -> None:
+    elect_on(monkeypatch, "203.0.113.")
+    faults = FOLLOWERS | {(name, 3888): REFUSED for name in NAMES} | elsewhere
+    assert can_rejoin(SITE, "node2", hosts_with(faults)).holds is holds
+
+
+def test_a_connection_that_was_not_tried_does_not_count_as_open(modes) -> None:
+    outcome = can_rejoin(SITE, "node2", hosts_with(FOLLOWERS | {("node3", 3888): Unknown("bash was killed")}))
+    assert (outcome.holds, outcome.evaluated) == (False, False)
+    assert "bash was killed" in outcome.text
+
+
+def test_a_name_that_does_not_resolve_does_not_count_as_open() -> None:
+    hosts = hosts_with({})
+    hosts.site = Site.parse(f"name: test\nhosts: [{HOSTS.replace('198.51.100.13', 'three.test')}]\n", Path("test.yml"))
+    outcome = check_routes(hosts, [("node1", "node3", 5050)], "node1")
+    assert (outcome.holds, outcome.evaluated) == (False, False)
+    assert "node1 did not resolve three.test" in outcome.text
+    assert check_routes(hosts, [("node1", "node2", 5050)], "node1").holds  # one member of ZooKeeper is enough

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.errors import EndpointUnreachable, SecretError, StepFailed
+from runbook.errors import EndpointUnreachable, SecretError, ServiceError, StepFailed
 from runbook.facts import Unknown
 from runbook.pages.board.actions import KillTask, Restart, Scale
 from runbook.remote.engine.change import Change
@@ -89,6 +89,18 @@ def test_a_change_of_a_host_is_refused_for_the_tasks_that_it_names(cluster) -> N
     with pytest.raises(StepFailed, match="/shop"):
         next_start.require_successors(cluster.site, "node1", ENDS_SHOP)
     next_start.require_successors(cluster.site, "node1", replace(ENDS_SHOP, consequence="ends nothing"))
+
+
+def test_only_a_silent_marathon_excuses_the_check(cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(client: Marathon) -> None:
+        raise cluster.error
+
+    monkeypatch.setattr(Marathon, "apps_with_tasks", fail)
+    cluster.error = EndpointUnreachable("no connection")
+    next_start.require_successors(cluster.site, "node1", ENDS_SHOP)
+    cluster.error = ServiceError("the login was refused")
+    with pytest.raises(ServiceError, match="login was refused"):
+        next_start.require_successors(cluster.site, "node1", ENDS_SHOP)
 
 
 def test_a_missing_password_is_no_silence_of_the_registry(cluster) -> None:

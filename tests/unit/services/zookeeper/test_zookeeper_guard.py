@@ -18,6 +18,7 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText
 from runbook.facts.processes import Process
 from runbook.remote import checks
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
@@ -290,6 +291,7 @@ def test_a_needed_member_is_not_stopped(
     Path(pid_file(cluster.site)).write_text(str(process))
     os.utime(myid_path(cluster.site), (time.time() + 0.5,) * 2)
     step = replace(service(cluster.site), running=running)
+    monkeypatch.setattr("runbook.services.zookeeper.guard.can_rejoin", lambda *_: CheckOutcome(True, "open"))
     for first, message in ((FOLLOWER, "1 members in sync remain"), (REFUSING, "its process runs")):
         answer(monkeypatch, first, serving("leader", 1), WAITING)
         with pytest.raises(CheckFailed, match=message):
