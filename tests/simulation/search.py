@@ -55,13 +55,18 @@ def scenario(
     choose = random.Random(f"{seed}/{number}").choice
     simulation = Simulation(drawing.setup(choose, subjects), counts)
     try:
-        for _ in range(choose([1, 1, 1, 2, 2, 3])):
-            for move in drawing.turn(choose, simulation):
-                simulation.play(move)
-        simulation.finish()
+        play_turns(choose, simulation)
     except Violation as violation:
         return Counterexample(simulation.setup, tuple(simulation.moves), violation)
     return None
+
+
+def play_turns(choose: drawing.Choose, simulation: Simulation) -> None:
+    """Draw and play up to three turns, and then the final rerun. Raises Violation."""
+    for _ in range(choose([1, 1, 1, 2, 2, 3])):
+        for move in drawing.turn(choose, simulation):
+            simulation.play(move)
+    simulation.finish()
 
 
 def history(seed: int, number: int, counts: Counter[str]) -> Counterexample | None:

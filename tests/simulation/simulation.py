@@ -64,13 +64,13 @@ def simulated(*patches: Patching) -> Iterator[None]:
             *patches,
         ):
             install(patch)
-        with _afresh() if patches else nullcontext():
+        with afresh() if patches else nullcontext():
             yield
 
 
 @contextmanager
-def _afresh() -> Iterator[None]:
-    """Keep what is known of a patched product apart from what is known of the real one."""
+def afresh() -> Iterator[None]:
+    """Forget which states converge, before and after the block: a patched product may differ from the real one."""
     _converging.clear()
     try:
         yield
