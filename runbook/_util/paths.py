@@ -10,7 +10,6 @@ import re
 import shlex
 import stat
 import threading
-import unicodedata
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, wraps
@@ -109,7 +108,9 @@ def local_path(text: str, base: Path = Path(), *, is_input: bool = False, hint: 
     except RuntimeError:
         user = Path(text).parts[0][1:]
         raise NotLocal(f"no user {user} on this machine", "write the full path instead of ~") from None
-    error = _detect_other_notation(text, hint) or _detect_variable(text, path)
+    error = _detect_remote_place(text, hint)
+    if _VARIABLE.search(text) and not (text.startswith(("/", "./")) and os.path.lexists(path)):
+        error = error or NotLocal("the path has a variable, which is not expanded here", "write its value, or ~")
     if error is None:
         return path
     if not os.path.lexists(path):
@@ -125,36 +126,13 @@ def where_written(path: Path) -> str:
     return f"What was written under this name is on this machine, in {place}: give that path to reach it, or move it"
 
 
-def _detect_other_notation(text: str, hint: str) -> NotLocal | None:
-    """Return an error if the text is a URL, a remote or Windows path, or mistyped; else None. It quotes no login."""
-    if text != text.lstrip():
-        return NotLocal("the path begins with a blank", "remove the blank")
-    if text.startswith("\N{FULLWIDTH TILDE}"):
-        return NotLocal("the path begins with a full-width tilde", "write ~")
-    if url := re.match(r"[\w+.:-]+://", unicodedata.normalize("NFKC", text)):
-        return NotLocal(f"{url[0]}… is a URL, not a path", hint)
-    if re.match(r"(?:[A-Za-z]:|\\|\.\.?)\\", text):
-        return NotLocal("this is a Windows path", hint)
-    if (share := re.match(r"/(/[^/]+)/", text)) and not os.path.exists(share[1]):
-        return NotLocal("//HOST/… names a share of another machine", hint)
+def _detect_remote_place(text: str, hint: str) -> NotLocal | None:
+    """Return an error for a URL or `host:path`, lest backups stay on this machine; else None. It quotes no login."""
     first = text.partition("/")[0]
-    if ":" in first and not _NAME_WITH_COLON.fullmatch(first):
-        message = f"{first.partition(':')[0]}:… names another machine or a service, not a path"
-        return NotLocal(message, f"{hint}; begin a local name that has a colon with ./")
-    return None
-
-
-def _detect_variable(text: str, path: Path) -> NotLocal | None:
-    """Return an error if the text has an unexpanded variable, else None. A variable after the start of the text is
-    accepted if a file of that literal name exists.
-    """
-    if not _VARIABLE.search(text):
+    if ":" not in first or _NAME_WITH_COLON.fullmatch(first):
         return None
-    innermost = next((place for place in (path, *path.parents) if _VARIABLE.search(place.name)), path)
-    if not _VARIABLE.match(text) and os.path.lexists(innermost):
-        return None
-    message = f"{innermost.name!r} has a variable, which is not expanded here"
-    return NotLocal(message, "write its value; ~ stands for your home directory")
+    message = f"{first.partition(':')[0]}:… is a URL or names another machine"
+    return NotLocal(message, f"{hint}; begin a local name that has a colon with ./")
 
 
 def upwards(name: str | Path) -> Path:

@@ -19,7 +19,7 @@ import click
 from runbook import __version__
 from runbook._released import checkout
 from runbook._util.exit_handlers import skip_final_collection
-from runbook._util.stdio import VISIBLE, robust_output
+from runbook._util.stdio import VISIBLE, accept_any_text
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
@@ -134,7 +134,8 @@ class Commands(click.Group):
     def main(self, *args: Any, **kwargs: Any) -> Any:
         skip_iri_grammar()
         atexit.register(skip_final_collection)
-        with robust_output(), passwords.one_command():
+        accept_any_text()
+        with passwords.one_command():
             return super().main(*args, **kwargs)
 
     def invoke(self, ctx: click.Context) -> Any:

@@ -10,7 +10,6 @@ or from the record after it.
 from __future__ import annotations
 
 import io
-import os
 import posixpath
 import re
 import secrets
@@ -232,6 +231,5 @@ def _unpack_record(file: IO[bytes], directory: Path) -> None:
             assert content is not None
             with (directory / name).open("xb") as target:
                 shutil.copyfileobj(content, target)
-                target.flush()
-                os.fsync(target.fileno())
+                files.sync_file(target)
     viewing.protect_notebooks(directory)

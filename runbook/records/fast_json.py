@@ -1,5 +1,7 @@
 """JSON exactly as the module `json` reads and writes it, several times faster.
 
+Measured reason: with `json` alone, `record verify` of 200 records takes 7 to 8 s of processor time instead of 5 s.
+
 A record is compared byte for byte with what follows from its journal, so the results must not differ. msgspec refuses
 a few texts that `json` accepts, such as NaN, half a surrogate pair or a byte order mark: `json` decides about those.
 """

@@ -7,9 +7,10 @@ import os
 import stat
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from io import BufferedReader
 from pathlib import Path
+from typing import IO
 
 from runbook._util.hashing import stream_sha256
 from runbook._util.ownership import choose_file_mode, give_to_owner
@@ -44,8 +45,7 @@ def append(path: Path, content: bytes) -> None:
     """Add to the end of an existing file, and sync it. Raises RecordError; a part may have been written then."""
     with writing(path), open(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW), "wb") as file:
         file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
+        sync_file(file)
 
 
 @contextmanager
@@ -59,8 +59,29 @@ def staged(contents: Mapping[Path, bytes]) -> Iterator[dict[Path, str]]:
         names = {}
         for path, content in contents.items():
             with writing(path):
-                names[path] = stack.enter_context(_write_temporary_file(path, content))
+                file = stack.enter_context(stage_file(path.parent))
+                file.write(content)
+                os.fchmod(file.fileno(), choose_file_mode(path.parent))
+                sync_file(file)
+                file.close()
+                give_to_owner(Path(file.name))
+                names[path] = file.name
         yield names
+
+
+@contextmanager
+def stage_file(directory: Path, prefix: str = TEMPORARY) -> Iterator[IO[bytes]]:
+    """Yield a new file of mode 600 in `directory`, and remove it afterwards unless it was renamed. Raises OSError.
+
+    Its path is `file.name`. Flush or sync it before you rename it.
+    """
+    file = tempfile.NamedTemporaryFile(prefix=prefix, dir=directory, delete=False)  # noqa: SIM115 (closed below)
+    try:
+        yield file
+    finally:
+        with suppress(OSError):  # only a file that is given up has bytes left to write
+            file.close()
+        Path(file.name).unlink(missing_ok=True)
 
 
 def publish(names: Mapping[Path, str]) -> None:
@@ -105,6 +126,12 @@ def names(directory: Path) -> list[str]:
 
     with _translate_read_errors(directory):
         return sorted(path.relative_to(directory).as_posix() for path in directory.rglob("*") if is_leaf(path))
+
+
+def sync_file(file: IO[bytes]) -> None:
+    """Flush an open file to the disk."""
+    file.flush()
+    os.fsync(file.fileno())
 
 
 def sync_directory(directory: Path) -> None:
@@ -156,19 +183,3 @@ def writing(path: Path) -> Iterator[None]:
             f"{path}: cannot be written: {error.strerror or error}",
             "free disk space or correct the permissions, then repeat this command; journal.jsonl has the events so far",
         ) from error
-
-
-@contextmanager
-def _write_temporary_file(path: Path, content: bytes) -> Iterator[str]:
-    """Write and sync `content` to a temporary file beside `path`, and yield its name. Remove it if it remains."""
-    handle, name = tempfile.mkstemp(prefix=TEMPORARY, dir=path.parent)
-    try:
-        with open(handle, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fchmod(handle, choose_file_mode(path.parent))
-            os.fsync(handle)
-        give_to_owner(Path(name))
-        yield name
-    finally:
-        Path(name).unlink(missing_ok=True)

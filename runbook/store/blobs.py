@@ -7,9 +7,8 @@ import hashlib
 import io
 import os
 import shutil
-import tempfile
 from collections.abc import Generator, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
@@ -23,7 +22,7 @@ from runbook._util.paths import open_regular, read_regular
 from runbook._util.wording import size
 from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import reported
-from runbook.records.files import sync_directory
+from runbook.records.files import stage_file, sync_directory, sync_file
 from runbook.store.compression import SAMPLE, compressed, decompress_piece, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients
 from runbook.store.layout import is_stray
@@ -151,9 +150,9 @@ class Blobs:
             if not is_verbatim:
                 stored.update(data)
             with writing(self.root):
-                _write_all(handle, data)
+                file.write(data)
 
-        with self._open_temporary_file() as (handle, name):
+        with self._open_temporary_file() as file:
             recipients.encrypt(compressed(measured()) if compression else measured(), write)
             sha256 = content.hexdigest()
             if expected not in (None, sha256):
@@ -164,7 +163,7 @@ class Blobs:
             if known := self.find(sha256, recipients):
                 return known, False
             entry = Entry(sha256, length, sha256 if is_verbatim else stored.hexdigest(), compression=compression)
-            self._move_into_place(handle, name, self.path(entry.stored))
+            self._move_into_place(file, self.path(entry.stored))
         index = self._build_index_path(sha256, recipients, compression)
         self._write_file(index, msgspec.json.encode(entry), durable=False)  # checked on use
         return entry, True
@@ -173,9 +172,9 @@ class Blobs:
         self._write_file(self._build_spans_path(stored, recipients), _seal_spans(stored, spans) + spans, durable=False)
 
     def _write_file(self, path: Path, data: bytes, *, durable: bool) -> None:
-        with self._open_temporary_file() as (handle, name), writing(self.root):
-            _write_all(handle, data)
-            self._move_into_place(handle, name, path, durable=durable)
+        with self._open_temporary_file() as file, writing(self.root):
+            file.write(data)
+            self._move_into_place(file, path, durable=durable)
 
     def sync(self) -> None:
         """Make the names of the files durable, as their contents are. Raises OSError."""
@@ -257,23 +256,21 @@ class Blobs:
         return self.root / "index" / recipients.id / stored[:2] / f"{stored}{_SPANS}"
 
     @contextmanager
-    def _open_temporary_file(self) -> Iterator[tuple[int, str]]:
-        """Yield the descriptor and path of a new temporary file. Afterwards close it, and delete it unless moved."""
-        with writing(self.root):
-            handle, name = tempfile.mkstemp(dir=self.temporary)
-        try:
-            yield handle, name
-        finally:
-            os.close(handle)
-            Path(name).unlink(missing_ok=True)
+    def _open_temporary_file(self) -> Iterator[IO[bytes]]:
+        """Yield a staged file. An OSError of the `with` block, which may be that of a source, passes unchanged."""
+        with ExitStack() as stack:
+            with writing(self.root):
+                file = stack.enter_context(stage_file(self.temporary))
+            yield file
 
-    def _move_into_place(self, handle: int, name: str, path: Path, *, durable: bool = True) -> None:
-        """Rename the temporary file `name` to `path`, creating its directory. With `durable`, sync it first."""
+    def _move_into_place(self, file: IO[bytes], path: Path, *, durable: bool = True) -> None:
+        """Rename a staged file to `path`, creating its directory. With `durable`, sync it first."""
         with writing(self.root):
             if durable:
-                os.fsync(handle)
+                sync_file(file)
+            file.close()
             path.parent.mkdir(parents=True, exist_ok=True)
-            os.replace(name, path)
+            os.replace(file.name, path)
 
 
 def _seal_spans(stored: str, spans: bytes) -> bytes:
@@ -303,12 +300,6 @@ def _join_small_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
             yield b"".join(pending)
             pending, length = [], 0
     yield b"".join(pending)
-
-
-def _write_all(handle: int, data: bytes) -> None:
-    rest = memoryview(data)
-    while rest:
-        rest = rest[os.write(handle, rest) :]
 
 
 @contextmanager

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from isal import isal_zlib
+from isal import igzip, isal_zlib
 
+from runbook._util.chunks import ChunkReader
 from runbook.errors import BackupError
 
 SAMPLE = 1 << 16
@@ -38,25 +39,18 @@ def compressed(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
-    """Yield the content of one member of gzip. Raises BackupError if it is damaged, or has not `size` bytes."""
-    decompressor = isal_zlib.decompressobj(_GZIP)
+    """Yield the content of a gzip stream. Raises BackupError if it is damaged, or has not `size` bytes."""
     length = 0
     try:
-        for chunk in filter(None, chunks):
-            if decompressor.eof:
-                raise _build_damage_error("extra bytes follow the end of the gzip stream")
-            pending = chunk
-            while not decompressor.eof and (piece := decompressor.decompress(pending, PIECE)):
+        with igzip.open(ChunkReader(iter(chunks))) as file:
+            while piece := file.read(PIECE):
                 length += len(piece)
                 if length > size:
                     raise _build_damage_error(f"it has more than {size:,} bytes, the size in the manifest")
                 yield piece
-                pending = decompressor.unconsumed_tail
-    except isal_zlib.error as error:  # type: ignore[misc]  # its stub declares an instance
+    except (igzip.BadGzipFile, EOFError, isal_zlib.error) as error:  # type: ignore[misc]  # a stub declares an instance
         raise _build_damage_error(str(error)) from error
-    if decompressor.unused_data:
-        raise _build_damage_error("extra bytes follow the end of the gzip stream")
-    if not decompressor.eof or length < size:
+    if length < size:
         raise _build_damage_error("it ends early")
 
 

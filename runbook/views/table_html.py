@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from markupsafe import Markup, escape
 
 from runbook.views.excerpts import excerpt_html
 from runbook.views.marks import tone
-from runbook.views.table_layout import LONGEST_WORD, READABLE, TextColumn, split
-
-WIDTH = 74
-"""The characters that fit the output of a cell in a notebook 700 pixels wide, in a wide font (DejaVu Sans)."""
 
 STYLE = (
     "<style>"
@@ -29,25 +26,35 @@ STYLE = (
 
 _PROSE = 30
 """A column with a longer cell is hard to read if it is aligned right."""
+_READABLE = 12
+"""Minimum width of a cell in characters, unless its text is shorter."""
+_LONGEST_WORD = 18
+"""Longer words, such as digests and ids of tasks, may be broken anywhere: a browser copies them whole."""
 _CLASSES = {"number": "n", "literal": "pre", "log": "w"}
 
 
-def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> str:
-    """Return the columns as one table, or as several below each other if they are wider than `WIDTH`.
+@dataclass(frozen=True)
+class TextColumn:
+    """A column as text. `kind` is `number`, `state`, `literal`, `log` or `text`."""
 
-    A searchable table scrolls. Where the page runs scripts, it gets a search field, and a click on a heading sorts it.
-    Without rows only the caption is shown.
+    name: str
+    cells: Sequence[str]
+    kind: str = "text"
+
+
+def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> str:
+    """Return the columns as a table, which scrolls sideways if the browser cannot fit it.
+
+    A searchable table has a limited height. Where the page runs scripts, it gets a search field, and a click on a
+    heading sorts it. Without rows only the caption is shown.
     """
     if not any(column.cells for column in columns):
         return str(Markup("<p><b>{}</b> <small>(nothing to list)</small></p>").format(caption))
-    tables = (
-        _render_table(part, "" if position else caption) for position, part in enumerate(split(columns, WIDTH, gap=2))
-    )
+    table = _render_table(columns, caption)
     if not searchable:
-        return f'{STYLE}<div class="rb">{"".join(tables)}</div>'
+        return f'{STYLE}<div class="rb">{table}</div>'
     script = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
-    boxes = "".join(f'<div class="rb large" tabindex="0">{table}</div>' for table in tables)
-    return f"{STYLE}<div>{boxes}<script>{script}</script></div>"
+    return f'{STYLE}<div><div class="rb large" tabindex="0">{table}</div><script>{script}</script></div>'
 
 
 def _render_table(columns: Sequence[TextColumn], caption: str) -> str:
@@ -61,7 +68,7 @@ def _render_table(columns: Sequence[TextColumn], caption: str) -> str:
 def _render_heading(column: TextColumn) -> str:
     if column.kind == "number":
         return f'<th class="n">{escape(column.name)}</th>'
-    width = min(column.width, READABLE)  # a long word gives way if the font is wide
+    width = min(max(map(len, column.cells), default=0), _READABLE)
     least = f' style="min-width:{width}ch"' if width > len(column.name) else ""
     return f"<th{least}>{escape(column.name)}</th>"
 
@@ -73,7 +80,7 @@ def _format_cells(column: TextColumn) -> list[str]:
 
 def _render_cell(kind: str, text: str, *, is_prose: bool) -> str:
     """Return a `td` element, styled for the kind of its column. A log is shown as an excerpt."""
-    has_long_word = any(len(word) > LONGEST_WORD for word in text.split())
+    has_long_word = any(len(word) > _LONGEST_WORD for word in text.split())
     name = _CLASSES.get(kind, "w" if has_long_word else "")
     attributes = f' class="{name}"' if name else ""
     if kind == "state" and (mark := tone(text)):

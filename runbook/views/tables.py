@@ -2,16 +2,16 @@
 
 A notebook shows a `Table` as HTML, which can be searched and sorted if it is large; a terminal shows it as text.
 `Table.frame` is the DataFrame for further use, with typed columns (see the module `cells`).
-A table that is too wide is continued below.
+rich fits the columns into a terminal.
 """
 
 from __future__ import annotations
 
 import io
 import shutil
-from collections.abc import Iterable, Mapping, Sequence
+import sys
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import zip_longest
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
@@ -20,18 +20,16 @@ from runbook.secrets import mask
 from runbook.views import table_html
 from runbook.views.cells import to_typed
 from runbook.views.marks import LITERAL, tone
-from runbook.views.table_layout import TextColumn, split
+from runbook.views.table_html import TextColumn
 
 if TYPE_CHECKING:  # pandas and rich take longer to import than most chapters take to open
     import pandas as pd
     from rich.console import Console, ConsoleOptions, RenderResult
-    from rich.table import Table as RichTable
 
 LARGE = 31
 """Minimum number of rows for a table that can be searched and sorted."""
 WIDEST = 100
 """Maximum width of a table in a message, in characters, even if the terminal is wider."""
-_GAP = 3  # characters between two columns in a terminal
 
 
 @dataclass(frozen=True, repr=False)
@@ -97,13 +95,7 @@ class Table:
         return table_html.render(self._text_columns(most), self.caption, searchable=False) + more
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        """Yield the table for a terminal; if it is too wide, as several parts below each other."""
-        width = options.max_width
-        for position, part in enumerate(split(_keep_words_whole(self._text_columns(), width), width + _GAP, _GAP)):
-            if position:
-                yield ""
-            title = None if position else self.caption or None
-            yield _build_rich_table(part, _fit_widths(part, width, _GAP), title=title, title_justify="left")
+        return _draw_columns(self._text_columns(), console, options, self.caption)
 
     def __repr__(self) -> str:
         columns = [
@@ -132,51 +124,16 @@ def text_rows(frame: pd.DataFrame) -> list[dict[str, str]]:
 def folded(frame: pd.DataFrame, width: int | None = None) -> str:
     """Return the frame as text for messages, in lines of at most `width` characters. Long cells are wrapped, not cut.
 
-    If the columns do not fit, each row is shown as a list of `column: value`. Without `width` the text fits the
-    terminal, and is at most `WIDEST` characters wide.
+    Without `width` the text fits the terminal, and is at most `WIDEST` characters wide.
     """
     from rich.console import Console
-    from rich.text import Text
 
     width = width or min(shutil.get_terminal_size((WIDEST, 24)).columns, WIDEST)
-    rows = text_rows(frame)
-    columns = _keep_words_whole(_text_columns(frame, {}), width)
-    widths = _fit_widths(columns, width, gap=2)
-    console = Console(width=width, file=io.StringIO(), color_system=None, legacy_windows=False)
-    with console.capture() as captured:
-        if rows and widths is None:
-            for row in rows:
-                console.print(Text("\n".join(f"{name}: {value}" for name, value in row.items() if value)))
-                console.print()
-        else:
-            console.print(_build_rich_table(columns, widths, box=None))
-    return "\n".join(line.rstrip() for line in captured.get().rstrip().splitlines())
-
-
-def _keep_words_whole(columns: Iterable[TextColumn], width: int) -> list[TextColumn]:
-    """Return the columns such that a word stays whole if `width` has room for it: a broken name cannot be copied."""
-    unbroken = []
-    for column in columns:
-        lengths = (len(word) for cell in column.cells for word in cell.split())
-        longest = max((length for length in lengths if length <= width), default=0)
-        unbroken.append(replace(column, longest_word=max(longest, column.longest_word)))
-    return unbroken
-
-
-def _fit_widths(columns: Sequence[TextColumn], width: int, gap: int) -> list[int] | None:
-    """Return the width of each column, narrowing the widest until all fit; None if they cannot fit."""
-    from rich.cells import cell_len
-
-    def widest(column: TextColumn) -> int:
-        return max(cell_len(line.expandtabs()) for text in (column.name, *column.cells) for line in text.split("\n"))
-
-    widths = [min(max(widest(column), 1), width) for column in columns]
-    while sum(widths) + gap * (len(columns) - 1) > width:
-        spare = [position for position, column in enumerate(columns) if widths[position] > max(column.least, 1)]
-        if not spare:
-            return None
-        widths[max(spare, key=widths.__getitem__)] -= 1
-    return widths
+    output = io.StringIO()
+    console = Console(width=width, file=output, color_system=None, legacy_windows=False, force_jupyter=False)
+    for part in _draw_columns(_text_columns(frame, {}), console, console.options, box=None):
+        console.print(part)
+    return "\n".join(line.rstrip() for line in output.getvalue().rstrip().splitlines())
 
 
 def _text_columns(frame: pd.DataFrame, kinds: Mapping[str, str]) -> list[TextColumn]:
@@ -191,8 +148,14 @@ def _text_columns(frame: pd.DataFrame, kinds: Mapping[str, str]) -> list[TextCol
     return columns
 
 
-def _build_rich_table(columns: Sequence[TextColumn], widths: Sequence[int] | None, **options: Any) -> RichTable:
-    """Return the columns as a table of rich, with coloured states. `options` are passed to it."""
+def _draw_columns(
+    columns: Sequence[TextColumn], console: Console, options: ConsoleOptions, caption: str = "", **style: Any
+) -> RenderResult:
+    """Yield a table of rich with coloured states, to which `style` is passed.
+
+    If the columns' longest words do not fit side by side, yield each row as lines of `column: value` instead: a broken
+    name cannot be copied.
+    """
     from rich.table import Table as RichTable
     from rich.text import Text
 
@@ -200,12 +163,23 @@ def _build_rich_table(columns: Sequence[TextColumn], widths: Sequence[int] | Non
         mark = tone(text) if column.kind == "state" else None
         return Text(text, mark.style if mark else "")
 
-    table = RichTable(show_edge=False, pad_edge=False, **options)
-    for column, width in zip_longest(columns, widths or ()):
-        table.add_column(Text(column.name), overflow="fold", max_width=width)
-    for row in zip(*(column.cells for column in columns), strict=True):
+    table = RichTable(title=caption or None, title_justify="left", show_edge=False, pad_edge=False, **style)
+    for column in columns:
+        has_only_names = all(len(text.split()) <= 1 for text in (column.name, *column.cells))
+        table.add_column(Text(column.name), overflow="fold", no_wrap=has_only_names)
+    rows = list(zip(*(column.cells for column in columns), strict=True))
+    for row in rows:
         table.add_row(*map(cell, columns, row))
-    return table
+    if not rows or console.measure(table, options=options.update_width(sys.maxsize)).minimum <= options.max_width:
+        yield table
+        return
+    if caption:
+        yield Text(caption)
+    for row in rows:
+        for column, text in zip(columns, row, strict=True):
+            if text:
+                yield Text.assemble(f"{column.name}: ", cell(column, text))
+        yield ""
 
 
 def _format_value(value: object) -> str:

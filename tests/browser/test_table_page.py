@@ -28,11 +28,11 @@ def first_hosts(page: Page) -> list[str]:
     return page.locator("tbody tr:first-child td:first-child").all_text_contents()
 
 
-def test_parts_of_a_table_fit_and_are_searched_and_sorted_together(page: Page) -> None:
-    assert page.locator(".rb").evaluate_all("boxes => boxes.map(box => box.scrollWidth - box.clientWidth)") == [0, 0]
+def test_a_wide_table_stays_within_the_page_and_is_searched_and_sorted(page: Page) -> None:
+    assert page.evaluate("document.documentElement.scrollWidth - innerWidth") <= 0
     assert page.locator("output").text_content() == " 1000 of 1200 rows"
     page.get_by_label("Search").fill("NODE11")
     assert page.locator("output").text_content() == " 111 of 1200 rows"
     for expected in ("node11", "node1199"):
         page.get_by_text("CPUs").click()
-        assert first_hosts(page) == [expected] * 2
+        assert first_hosts(page) == [expected]

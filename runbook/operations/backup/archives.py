@@ -13,6 +13,7 @@ from itertools import chain
 from pathlib import PurePosixPath
 from typing import Self, cast
 
+from runbook._util.chunks import ChunkReader
 from runbook._util.wording import first, plural
 from runbook.errors import BackupError, BecomeFailed, HostUnreachable, StepFailed
 from runbook.remote.ssh.shell import quote
@@ -190,17 +191,3 @@ class _StrictHeader(tarfile.TarInfo):
             raise
         except (tarfile.HeaderError, ValueError) as error:
             raise tarfile.ReadError(str(error)) from error
-
-
-class ChunkReader(io.RawIOBase):
-    """A readable file over an iterator of chunks."""
-
-    def __init__(self, chunks: Iterator[bytes]) -> None:
-        self.chunks, self._rest = chunks, memoryview(b"")
-
-    def read(self, size: int = -1) -> bytes:
-        """Return at most the rest of one chunk; tarfile asks again for more."""
-        self._rest = self._rest or memoryview(next(filter(None, self.chunks), b""))
-        piece = self._rest[:size] if size >= 0 else self._rest
-        self._rest = self._rest[len(piece) :]
-        return bytes(piece)

@@ -6,8 +6,8 @@ import glob
 import os
 import re
 import tarfile
-import tempfile
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
@@ -18,7 +18,7 @@ from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import open_regular
 from runbook.errors import BackupError, NoSuchBackups
 from runbook.operations.bundle.contents import COPY_AGAIN
-from runbook.records.files import sync_directory
+from runbook.records.files import stage_file, sync_directory, sync_file
 
 CHUNK = 1 << 20
 _PART = re.compile(r"(.+)\.\d{3,}-of-(\d{3,6})")
@@ -124,15 +124,14 @@ def write(path: Path, chunks: Iterable[bytes], part_size: int | None) -> list[Pa
 
     Raises OSError, and what `chunks` do.
     """
-    with tempfile.TemporaryDirectory(dir=path.parent, prefix=f".{path.name}.") as directory:
+    with ExitStack() as stack:
         staged = []
-        for number, pieces in groupby(_split_into_parts(chunks, part_size), key=lambda piece: piece[0]):
-            staged.append(Path(directory, str(number)))
-            with staged[-1].open("wb") as file:
-                os.fchmod(file.fileno(), 0o600)
-                file.writelines(data for _, data in pieces)
-                file.flush()
-                os.fsync(file.fileno())
+        for _, pieces in groupby(_split_into_parts(chunks, part_size), key=lambda piece: piece[0]):
+            file = stack.enter_context(stage_file(path.parent, f".{path.name}."))
+            file.writelines(data for _, data in pieces)
+            sync_file(file)
+            file.close()
+            staged.append(Path(file.name))
         names = [path] if len(staged) == 1 else _list_part_paths(path, len(staged))
         for part, name in zip(staged, names, strict=True):
             part.rename(name)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import tarfile
-import tempfile
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -13,12 +12,12 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 
+from runbook._util.chunks import ChunkReader
 from runbook._util.hashing import sha256, stream_sha256
 from runbook._util.paths import open_regular
 from runbook._util.wording import plural
 from runbook.errors import BackupError
 from runbook.events import reported
-from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.bundle import archive, sources
 from runbook.operations.bundle.contents import COPY_AGAIN, LIST, STATEMENT, BundleContents, statement
 from runbook.operations.bundle.making import contents_of
@@ -199,11 +198,9 @@ def _resolve_inside(target: Path, name: str) -> Path:
 def _write_verified(path: Path, chunks: Iterable[bytes], expected: str) -> None:
     """Write a file, which appears only with the expected digest: the bundle may have changed since it was verified."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=path.parent, prefix=files.TEMPORARY) as directory:
-        staged = Path(directory, "file")
-        with staged.open("wb") as file:
-            os.fchmod(file.fileno(), 0o600)
-            file.writelines(chunks)
-        if _hash_file(staged) != expected:
+    with files.stage_file(path.parent) as file:
+        file.writelines(chunks)
+        file.close()
+        if _hash_file(Path(file.name)) != expected:
             raise BackupError(f"{path.name} changed while the bundle was unpacked", COPY_AGAIN)
-        staged.replace(path)
+        os.replace(file.name, path)

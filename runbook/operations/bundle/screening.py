@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import yaml
 
+from runbook._util.chunks import ChunkReader
 from runbook._util.wording import first
 from runbook.errors import BackupError
-from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.rebuilding import edited_files
 from runbook.operations.bundle.archive import Member

@@ -213,7 +213,7 @@ def room(monkeypatch: pytest.MonkeyPatch) -> Limit:
 
         return run
 
-    for module, name in ((os, "write"), (os, "fsync"), (os, "replace"), (files.tempfile, "mkstemp")):
+    for module, name in ((os, "write"), (os, "fsync"), (os, "replace"), (files.tempfile, "NamedTemporaryFile")):
         monkeypatch.setattr(module, name, limited(getattr(module, name)))
     return lambda calls: left.__setitem__(0, calls)
 

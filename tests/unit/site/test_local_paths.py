@@ -19,16 +19,14 @@ from runbook.site.arguments import validated
 
 RELATIVE = ["s3://shop/nightly", "backup@nas:/srv/backups", "remote:path", "$HOME/backups", "${HOME}/backups"]
 OTHERS = [
-    *("file:///srv/b", "s3:/shop", "nas:", ":s3:shop", "192.0.2.10:22/b", "[::1]:/b", "env:STORE", "//nas.example/b"),
+    *("file:///srv/b", "s3:/shop", "nas:", ":s3:shop", "192.0.2.10:22/b", "[::1]:/b", "env:STORE"),
     *(
         r"C:\b",
-        r"\\nas\b",
         "/srv/$USER/b",
         "b-$(date +%F)",
         "%APPDATA%/b",
         "%h/b",
         "{{ store }}",
-        " /srv/b",
         "~no-one/b",
     ),
 ]

@@ -103,11 +103,11 @@ def test_a_backup_whose_source_fails_does_not_appear_and_is_continued(store: Sto
 def test_a_full_disk_is_named(
     store: Store, recipients: Recipients, monkeypatch: pytest.MonkeyPatch, content: bytes
 ) -> None:
-    def full(handle: int, data: bytes) -> None:
+    def full(file: object) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     earlier = save(store, recipients, b"earlier")
-    monkeypatch.setattr(blobs, "_write_all", full)
+    monkeypatch.setattr(blobs, "sync_file", full)
     with pytest.raises(StoreFull, match="No space left"):
         save(store, recipients, content)
     assert (store.ids(), earlier.faults()) == ([earlier.id], {})

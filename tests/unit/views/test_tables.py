@@ -77,14 +77,14 @@ def headings(page: str) -> list[list[str]]:
     return [re.findall(r"<th\b[^>]*>(.*?)</th>", head) for head in re.findall(r"<thead>(.*?)</thead>", page)]
 
 
-def test_wide_table_is_continued_with_the_columns_that_identify_a_row() -> None:
+def test_wide_table_is_whole_in_a_page_and_a_list_in_a_terminal() -> None:
     amounts = {f"resource{kind} {part}": 1 for kind in range(4) for part in ("total", "used")}
-    wide = Table(pd.DataFrame({"host": "node1", "state": "ok", "task": ["a", "b"], **amounts}))
-    names = list(amounts)
-    assert headings(wide._repr_html_()) == [["host", "task", "state", *names[:4]], ["host", "task", *names[4:]]]
+    wide = Table(pd.DataFrame({"host": "node1", "task": ["a", "b"], **amounts}), "resources")
+    assert headings(wide._repr_html_()) == [["host", "task", *amounts]]
     out = io.StringIO()
     Console(file=out, width=80).print(wide)
-    assert out.getvalue().count("node1") == 4
+    assert out.getvalue().startswith("resources\nhost: node1\ntask: a\nresource0 total: 1\n")
+    assert out.getvalue().count("resource3 used: 1") == 2
 
 
 def test_hidden_columns_are_only_in_the_frame() -> None:
@@ -159,11 +159,10 @@ def test_table_without_rows_shows_only_its_caption() -> None:
     assert "<table" not in page
 
 
-def test_empty_columns_do_not_split_a_table() -> None:
-    frame = pd.DataFrame([{"used_by": "web"} | {f"column{number}": "" for number in range(20)}])
-    page = Table(frame, headings={"used_by": "used by"})._repr_html_()
-    assert page.count("<table>") == 1
-    assert "<tr><th>used by</th></tr>" in page
+def test_a_heading_replaces_the_name_of_its_column() -> None:
+    assert headings(Table(pd.DataFrame({"used_by": ["web"]}), headings={"used_by": "used by"})._repr_html_()) == [
+        ["used by"]
+    ]
 
 
 @pytest.mark.parametrize("width", [40, 80, 120])

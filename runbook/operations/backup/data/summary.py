@@ -9,8 +9,9 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from itertools import groupby
 
+from runbook._util.chunks import ChunkReader
 from runbook._util.wording import plural, size
-from runbook.operations.backup.archives import ChunkReader, extents, members
+from runbook.operations.backup.archives import extents, members
 
 ATTRIBUTES = ("user.*", "trusted.*", "security.capability", "system.posix_acl_*")
 """The extended attributes that are restored. In this form an ACL names users by number, unlike with `tar --acls`."""

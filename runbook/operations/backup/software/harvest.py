@@ -8,8 +8,8 @@ from contextlib import closing
 from datetime import datetime
 from typing import IO, Any
 
+from runbook._util.chunks import ChunkReader
 from runbook.errors import BackupError, BecomeFailed, HostTimeout, HostUnreachable, StepFailed
-from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.parsing import Parser, parsed
 from runbook.secrets import mask
 from runbook.store import BackupWriter, Entry

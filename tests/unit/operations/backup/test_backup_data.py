@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import io
 import json
 import os
 import re
@@ -1060,18 +1061,18 @@ def test_data_that_fills_the_store_fails_alone_and_leaves_no_piece(
     (directory / "film").write_bytes(os.urandom(4 << 20))
     earlier = saved(part, tmp_path / "store")
     (directory / "film").write_bytes(os.urandom(4 << 20))
-    before, write = set(earlier.blobs.root.glob("files/*/*")), blobs._write_all
+    before, write = set(earlier.blobs.root.glob("files/*/*")), blobs.sync_file
 
     def is_full() -> bool:
         return len(set(earlier.blobs.root.glob("files/*/*")) - before) >= 2
 
-    def write_within_quota(handle: int, data: bytes) -> None:
+    def write_within_quota(file: io.BufferedWriter) -> None:
         if is_full():
             raise OSError(errno.EDQUOT, os.strerror(errno.EDQUOT))
-        write(handle, data)
+        write(file)
 
     if is_quota:
-        monkeypatch.setattr(blobs, "_write_all", write_within_quota)
+        monkeypatch.setattr(blobs, "sync_file", write_within_quota)
     else:
         monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=10**7 if is_full() else 10**10))
     backup = saved(part, tmp_path / "store")
