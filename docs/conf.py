@@ -31,14 +31,7 @@ include_patterns = [
     "benchmarks/README.md",
     "benchmarks/results/*",
 ]
-MOVED = [
-    page.relative_to(Path(__file__).parents[1]).as_posix()
-    for page in sorted(Path(__file__).parent.rglob("*.md"))
-    if page.read_text(encoding="utf-8").startswith("# This page has moved")
-]
-"""The pages that only point elsewhere. They stay because the notebooks and messages of earlier releases name them."""
 exclude_patterns = [
-    *MOVED,
     *(".*", "build", "outputs/[0-9]*", "outputs/fleet", "outputs/sites", "*.egg-info", "runbook", "rehearsal", "tests"),
     *("notebooks/zh/*.md", "notebooks/zh/operations/*.md"),  # the texts of the notebooks beside them
 ]

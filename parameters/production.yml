@@ -244,7 +244,7 @@ improvements:
   mysql_health_check: true
   drills: false # true: an apply kills a task and MySQL once, to prove that they recover
 
-# What `adopt` found on the hosts and no parameter expresses (docs/reference/adoption.md).
+# What `adopt` found on the hosts and no parameter expresses (docs/how-to/adopt-a-cluster.md).
 as_found: {}
 
 # The defaults of `runbook backup`, `runbook restore` and the daily check. Options of a command take precedence.

@@ -1,4 +1,26 @@
-"""The invariants. They are judged from the model and from the entries of the journal, with no code of the product."""
+"""The invariants. They are judged from the model and from the entries of the journal, with no code of the product.
+
+- `quorum`, `rolling`, `order`: No quorum is lost or split. Slaves restart in turn, and never run ahead of the masters'
+  version.
+- `settings`, `overrides`: Daemons share one znode, and get no conflicting flags. A host's overrides are used.
+- `tasks`, `data`: Tasks end, and data moves or is shared, only as an approved plan showed.
+- `approval`, `approvers`, `plan`: Approvals are the operator's, by enough people, and cover no later edit.
+- `route`, `lock`: Behind a bastion, nothing connects directly, and no apply begins while another holds a host that it
+  reaches.
+- `scope`, `record`: Only the selection changes. The record announces each change, and its claims are true.
+- `backup`, `restore`: A listed backup has all its files at every flush. A restore first saves what it overwrites.
+- `rollback`, `convergence`: A bad value leaves files and tasks as before. The last run succeeds, and another changes
+  nothing.
+- `next start`: No member is ended behind a closed peer port, and no task whose image has left the registry.
+- `blame`: An app that keeps failing by itself fails no restart of a slave or of Docker, marks no host, and adds no
+  gate.
+- `notified`: If the records' disk fills up, the failure is notified once. Only the rollback still begins.
+- `outage`: After an outage of 10 to 120 s during a restart or its rollback, each daemon works.
+- `fallback`, `planned`, `verified`, `theirs`: In histories: a failed apply leaves the former state, plans limit
+  applies, `verify` is right, and others' settings stay.
+- `planned`: A server receives only writes that the plan named, besides anchors. `tests/lab/test_planned_writes.py` adds
+  MySQL and the registry, `test_own_chapters.py` drawn chapters.
+"""
 
 from __future__ import annotations
 

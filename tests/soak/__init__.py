@@ -8,5 +8,8 @@
 - `judge`: finds the violations in these data, and `report` prints them
 - `bank`: a second soak, of backups and restores of a database in use
 
+A seed does not repeat timing or leaders. The observer can miss events shorter than a second, and daemons fail only
+between commands. The soak never approves `move-app-data`, and restores no software, data directories or znodes.
+
 Nothing here imports `runbook`: it runs only as a command.
 """

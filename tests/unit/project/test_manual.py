@@ -48,29 +48,14 @@ def test_links_lead_to_a_file_and_a_heading() -> None:
 def test_the_index_lists_every_page() -> None:
     """The sidebar of the site is made from that list."""
     listed = {ROOT / page for pages in conf.groups().values() for page in pages}
-    moved = {ROOT / page for page in conf.MOVED}
-    assert set(PAGES) - listed - moved == {ROOT / "README.md", ROOT / "README.zh.md"}
+    assert set(PAGES) - listed == {ROOT / "README.md", ROOT / "README.zh.md"}
 
 
-def test_the_pages_that_releases_and_messages_name_lead_somewhere() -> None:
-    released = """
-        add-a-chapter approve-changes change-a-cluster#set-a-flag closed-network move-mysql nightly-backups notify
-        own-apps own-hosts run-zookeeper#move-mesos-or-marathon-to-another-znode set-a-flag upgrade ../architecture
-        ../backup-format ../record-format ../reference/adoption ../reference/approvals#a-plan-is-the-limit
-        ../reference/chapters ../reference/commands ../reference/costs ../reference/interface
-        ../reference/limits#input ../reference/limits#read-only-hosts
-        ../reference/members#move-mesos-or-marathon-to-another-znode ../reference/notifications
-        ../reference/parameters ../reference/status ../reference/versions
-    """
-    for name, _, anchor in (word.partition("#") for word in released.split()):
-        page = ROOT / "docs/how-to" / f"{name}.md"
-        assert page.is_file()
-        assert not anchor or anchor in anchors(page)
-
-    sources = [*(ROOT / "runbook").rglob("*.py"), *(ROOT / "notebooks").rglob("*.ipynb")]
+def test_the_pages_that_messages_name_exist() -> None:
+    sources = [*(ROOT / "runbook").rglob("*.py"), *(ROOT / "notebooks").rglob("*.ipynb"), ROOT / "parameters/production.yml"]
     texts = "".join(source.read_text("utf-8") for source in sources)
     named = set(re.findall(r"docs/(?:how-to|reference)/[a-z-]+\.md", texts))
-    assert [page for page in named if page in conf.MOVED or not (ROOT / page).is_file()] == []
+    assert [page for page in named if not (ROOT / page).is_file()] == []
 
 
 def test_every_table_follows_a_blank_line() -> None:
