@@ -7,5 +7,19 @@
 - `observations`: everything that was seen, as data
 - `judge`: finds the violations in these data, and `report` prints them
 
+Each round has a plot, which says what happens during the restore:
+
+- `bystanders`, `parents`: Clients write to unselected tables.
+- `overlooked`, `pausing`, `late`, `last-moment`: A client writes to selected tables, at different moments.
+- `forgotten`, `slow`: A transaction stays open.
+- `killed`: The command is killed around the switch.
+
+`judge` has the rules:
+
+- Data: `sums_agree`, `acknowledged_rows_are_kept`, `children_keep_their_parents`, `swapped_tables_stay_apart`
+- Backups: `backups_are_of_one_moment`, `marked_databases_give_no_complete_backup`
+- Commands: `refusals_change_nothing`, `restores_are_whole`, `commands_end_orderly`, `commands_succeed_without_clients`,
+  `commands_succeed_among_clients`
+
 Nothing here imports `runbook`: it runs only as a command.
 """

@@ -52,7 +52,11 @@ def test_the_index_lists_every_page() -> None:
 
 
 def test_the_pages_that_messages_name_exist() -> None:
-    sources = [*(ROOT / "runbook").rglob("*.py"), *(ROOT / "notebooks").rglob("*.ipynb"), ROOT / "parameters/production.yml"]
+    sources = [
+        *(ROOT / "runbook").rglob("*.py"),
+        *(ROOT / "notebooks").rglob("*.ipynb"),
+        ROOT / "parameters/production.yml",
+    ]
     texts = "".join(source.read_text("utf-8") for source in sources)
     named = set(re.findall(r"docs/(?:how-to|reference)/[a-z-]+\.md", texts))
     assert [page for page in named if not (ROOT / page).is_file()] == []
