@@ -42,7 +42,7 @@ def decompressed(chunks: Iterable[bytes], size: int) -> Iterator[bytes]:
     """Yield the content of a gzip stream. Raises BackupError if it is damaged, or has not `size` bytes."""
     length = 0
     try:
-        with igzip.open(ChunkReader(iter(chunks))) as file:
+        with igzip.open(ChunkReader(iter(chunks))) as file:  # type: ignore[no-untyped-call]
             while piece := file.read(PIECE):
                 length += len(piece)
                 if length > size:
