@@ -1,7 +1,10 @@
 """Read a configuration file of OpenSSH's client, and find the options that apply to a host.
 
-paramiko's SSHConfig has no Include, evaluates Match differently, and names no line in its errors. `ssh -G` would cost a
-process for each host in each kernel.
+paramiko's SSHConfig has no Include, evaluates Match differently, and names no line in its errors.
+
+`ssh -G` takes 7 ms of CPU per host: for 50 hosts, a tenth of `runbook check`, and a third of the client's time in
+benchmarks/results/converge.md. It prints the files of UserKnownHostsFile without their quotes, so a path with a blank
+is lost. It does not name the line of a ProxyCommand, which records show in place of the command.
 
 Sources: ssh_config(5); readconf.c, ssh.c and argv_split in misc.c of OpenSSH 9.2. The tests compare with `ssh -G`.
 """

@@ -2,7 +2,8 @@
 
 paramiko parses the lines. Its class HostKeys supports neither markers (@revoked, @cert-authority) nor patterns, returns
 only one key of each type, and compares every line with every other: with 200 hosts that takes longer than their
-handshakes.
+handshakes. It raises InvalidHostKey for a file with a marker. `ssh-keygen -F` takes 7 ms of CPU per host, in each
+kernel: for 50 hosts, that is a third of the client's time in benchmarks/results/converge.md.
 
 Sources: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT"; hostfile.c and match.c of OpenSSH.
 """

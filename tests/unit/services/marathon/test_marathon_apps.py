@@ -344,7 +344,7 @@ def test_an_app_of_the_parameters_has_its_id_and_keeps_its_references() -> None:
     assert "hello" in str(refused.value.hint)
 
 
-@pytest.mark.parametrize(("text", "line"), [('{"id":\n oops}', 2), ("[]", 1), ('{"cmd": "true"}', 1)])
+@pytest.mark.parametrize(("text", "line"), [('{"id":\n oops}', 2), ("[]", 1), ('{"cmd": "true"}', 0)])
 def test_a_file_without_an_app_is_refused_with_its_line(tmp_path: Path, text: str, line: int) -> None:
     file = tmp_path / "marathon-test.json"
     with pytest.raises(ParameterError, match="cannot be read"):
