@@ -126,11 +126,6 @@ class Problem:
         """`FILE:LINE`, or the file alone if there is no line."""
         return f"{self.file}:{self.line}" if self.line else str(self.file)
 
-    @property
-    def position(self) -> str:
-        """`place`, with the field if there is no line, as in JSON: `apps.json at groups[2]`."""
-        return f"{self.place} at {self.field}" if self.field and not self.line else self.place
-
     def __str__(self) -> str:
         subject = f"{self.field}: " if self.field else ""
         return f"{self.place}: {subject}{self.message}\n  hint: {self.hint}"

@@ -17,7 +17,7 @@ from typing import Any
 
 from runbook.site import app_fields, json_source, yaml_source
 from runbook.site.errors import did_you_mean, type_mismatch
-from runbook.site.limits import MOST_APPS
+from runbook.site.limits import LARGEST_JSON_FILE, MOST_APPS
 from runbook.site.schema import AppDefinition
 from runbook.site.source import Location, ParameterFile, read_text
 from runbook.site.values import APP_ID_HINT, is_app_id, shortened
@@ -43,7 +43,7 @@ class Declaration:
     @property
     def origin(self) -> str:
         """`FILE:LINE`."""
-        return self.file.problem(self.location, "", "").position
+        return self.file.problem(self.location, "", "").place
 
 
 @dataclass
@@ -69,7 +69,7 @@ class Declarations:
         if path.suffix.lower() in _YAML:
             file, data = yaml_source.parse_apps(read_text(path), path)
         else:
-            file, data = json_source.load_apps(path)
+            file, data = json_source.parse_apps(read_text(path, LARGEST_JSON_FILE, errors="strict"), path)
         self.files.append(file)
         file.lines.setdefault((), 1)
         if isinstance(data, list):

@@ -1,73 +1,43 @@
-"""Read a file as JSON. Duplicate keys, NaN and Infinity are refused.
+"""Read a file as JSON, with the line of every value.
 
-`json` keeps no positions, so only an error of syntax has a line. Other problems name their field.
+`json.loads` checks the syntax but keeps no positions, and scripts read an app's `FILE:LINE` as `origin` from the report
+of an export. So a second pass over the tokens of the valid text builds the data. Duplicate keys, NaN and Infinity are
+refused.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from runbook.site import characters
-from runbook.site.limits import DEEPEST, LARGEST_JSON_FILE, MOST_JSON_VALUES
-from runbook.site.source import Location, ParameterFile, read_text, unreadable
+from runbook.site.limits import DEEPEST, MOST_JSON_VALUES
+from runbook.site.source import Location, ParameterFile, unreadable
 
+_TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+"|[\[\]{}\n]|[^\s\[\]{},:"]++')
 _TOO_DEEP = f"more than {DEEPEST} JSON lists or objects inside each other", "look for brackets that are not closed"
 
 
-@dataclass(slots=True)
-class _WrittenNumber:
-    text: str
+def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[ParameterFile, Any]:
+    """Return the lines and problems of a JSON text, and its data.
 
-
-def load_apps(path: Path, *, any_key: bool = False) -> tuple[ParameterFile, Any]:
-    """Return the problems of a JSON file, and its data.
-
-    `any_key`: as in `ParameterFile`. Raises ParameterError if the file is unreadable, not JSON, or exceeds a limit.
+    `any_key`: as in `ParameterFile`. Raises ParameterError if the text is not JSON, or exceeds a limit.
     """
-    text = read_text(path, LARGEST_JSON_FILE, errors="strict")
     if sum(map(text.count, ",[{")) > MOST_JSON_VALUES:
         message = f"more than {MOST_JSON_VALUES:,} values, counted by commas and opening brackets"
         raise unreadable(path, 0, message, "spread the apps over several files")
-    number = _WrittenNumber
     try:
-        root = json.loads(text, object_pairs_hook=tuple, parse_int=number, parse_float=number, parse_constant=number)
+        json.loads(text, parse_int=str, parse_float=str)
     except json.JSONDecodeError as error:
         raise unreadable(path, error.lineno, *_explain_syntax_error(error)) from None
     except RecursionError:
-        raise unreadable(path, 0, *_TOO_DEEP) from None
+        raise unreadable(path, 1, *_TOO_DEEP) from None
     file = ParameterFile(path, any_key=any_key)
-    return file, _build_value(root, (), file)
-
-
-def _build_value(value: Any, location: Location, file: ParameterFile) -> Any:
-    """Return a parsed value as plain data; None if it is refused. Record its location and problems in `file`."""
-    file.lines[location] = 0
-    if isinstance(value, list | tuple) and len(location) >= DEEPEST:
-        raise unreadable(file.path, 0, *_TOO_DEEP)
-    if isinstance(value, tuple):
-        return _build_object(value, location, file)
-    if isinstance(value, list):
-        return [_build_value(item, (*location, position), file) for position, item in enumerate(value)]
-    if isinstance(value, _WrittenNumber):
-        return file.number(value.text, location, int if value.text.lstrip("-").isdigit() else float)
-    if isinstance(value, bool):
-        file.written[location] = json.dumps(value)
-    return value
-
-
-def _build_object(pairs: tuple[tuple[str, Any], ...], location: Location, file: ParameterFile) -> dict[str, Any]:
-    """Return the pairs of an object as a dict. Record duplicate and invalid keys in `file`."""
-    data: dict[str, Any] = {}
-    for key, value in pairs:
-        if key in data:
-            file.refuse((*location, key), "duplicate key", "remove one of the two")
-        elif file.accepts_key(location, key, line=0):
-            data[key] = _build_value(value, (*location, key), file)
-    return data
+    tokens = _tokenize(text)
+    return file, _read_value(*next(tokens), tokens, (), file)
 
 
 def _explain_syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
@@ -91,3 +61,57 @@ def _explain_syntax_error(error: json.JSONDecodeError) -> tuple[str, str]:
         hint = "remove the character; inside a text, write \\n or \\t, or close its quotes"
         return f"is not JSON: the line {characters.describe_hidden(character)}", hint
     return f"is not JSON: {error.msg} (column {error.colno})", "check commas, brackets and double quotes up to here"
+
+
+def _tokenize(text: str) -> Iterator[tuple[str, int]]:
+    """Yield the brackets and scalars of valid JSON, each with its line."""
+    line = 1
+    for match in _TOKEN.finditer(text):
+        if match[0] == "\n":
+            line += 1
+        else:
+            yield match[0], line
+
+
+def _read_value(
+    token: str, line: int, tokens: Iterator[tuple[str, int]], location: Location, file: ParameterFile
+) -> Any:
+    """Consume and return the value that begins with `token`; None if refused. Record lines and problems in `file`."""
+    file.lines.setdefault(location, line)
+    if token[0] == '"':
+        return _decode_string(token)
+    if token in ("[", "{") and len(location) >= DEEPEST:
+        raise unreadable(file.path, line, *_TOO_DEEP)
+    if token == "{":
+        return _read_object(tokens, location, file)
+    if token == "[":
+        items: list[Any] = []
+        while (first := next(tokens))[0] != "]":
+            items.append(_read_value(*first, tokens, (*location, len(items)), file))
+        return items
+    if token in ("true", "false"):
+        file.written[location] = token
+        return token == "true"
+    return None if token == "null" else file.number(token, location, int if token.lstrip("-").isdigit() else float)
+
+
+def _read_object(tokens: Iterator[tuple[str, int]], location: Location, file: ParameterFile) -> dict[str, Any]:
+    """Consume an object's tokens up to `}`, and return it. Record lines, and duplicate or invalid keys, in `file`."""
+    data: dict[str, Any] = {}
+    for token, line in tokens:
+        if token == "}":
+            break
+        key = _decode_string(token)
+        place = (*location, key)
+        if key in data:
+            file.refuse_duplicate(place, line)
+        elif file.accepts_key(location, key, line):
+            file.lines[place] = line
+            data[key] = _read_value(*next(tokens), tokens, place, file)
+            continue
+        _read_value(*next(tokens), tokens, place, ParameterFile(file.path))  # skipped
+    return data
+
+
+def _decode_string(token: str) -> str:
+    return str(json.loads(token)) if "\\" in token else token[1:-1]

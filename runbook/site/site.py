@@ -267,7 +267,7 @@ class Site(overrides.OverridableSite):
         return self._apps.undeclared[key.strip("/")]
 
     def app_origin(self, key: str) -> str:
-        """Return the file of an app, with its line or field. Raises KeyError for an unknown app."""
+        """Return `FILE:LINE` of the definition of an app. Raises KeyError for an unknown app."""
         return self._apps.declarations[key.strip("/")].origin
 
     @property

@@ -29,7 +29,6 @@ class ParameterFile:
     `refused` contains the locations of values that cannot be used; in `data` these values may be None. `written`
     has numbers and booleans as the file spells them. With `any_key`, keys may have invisible characters, such as a
     tab: the caller checks them. `omitted` has the keys without a value, which are None like a written `null`.
-    In JSON, every line is 0.
     """
 
     path: Path
@@ -89,7 +88,7 @@ class ParameterFile:
         character = characters.hidden(key or "")
         if key is not None and character is None:
             return True
-        place = (*location, f"(key in line {line})" if line else "(key)")
+        place = (*location, f"(key in line {line})")
         self.lines[place] = line
         if character:
             self.refuse(place, f"the key {characters.describe_hidden(character)}", "remove the character")

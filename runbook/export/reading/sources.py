@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
@@ -19,6 +19,7 @@ from runbook.export.reading import survey
 from runbook.export.reading.unmatched import state, without_equivalent
 from runbook.site import Site, app_fields, json_source, yaml_source
 from runbook.site.app_files import is_pod_definition, paths_of, resolved
+from runbook.site.limits import LARGEST_JSON_FILE
 from runbook.site.source import Location, ParameterFile, read_text
 from runbook.site.values import APP_ID_HINT, is_app_id
 
@@ -163,9 +164,16 @@ def checked(content: SourceContent, source: Path) -> SourceContent:
     problems, first = [], dict[str, SourceItem]()
     for item in content.workloads:
         if (other := first.setdefault(item.id, item)) is not item:
-            message = f"{item.id} is also defined in {other.origin.position}"
-            hint = "remove one of the two definitions, or leave its file out"
-            problems.append(replace(item.origin, message=message, hint=hint))
+            message = f"{item.id} is also defined in {other.origin.place}"
+            problems.append(
+                Problem(
+                    item.origin.file,
+                    item.origin.line,
+                    "",
+                    message,
+                    "remove one of the two definitions, or leave its file out",
+                )
+            )
     if not first:
         problems.append(Problem(source, 0, "", "the source has no app and no pod that can be read", _EXAMPLE))
         problems += [
@@ -193,7 +201,9 @@ def _read_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
             if path.suffix.lower() in (".yml", ".yaml"):
                 file, data = yaml_source.parse_apps(read_text(path), path, any_key=True)
             else:
-                file, data = json_source.load_apps(path, any_key=True)
+                file, data = json_source.parse_apps(
+                    read_text(path, LARGEST_JSON_FILE, errors="strict"), path, any_key=True
+                )
         except ParameterError as error:
             problems += error.problems
         else:

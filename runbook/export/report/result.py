@@ -311,7 +311,7 @@ def _build_item_report(
     elif app is None and item.kind != "group":
         status = "skipped"
     file, moves = app.file if app and app.is_written else "", app.moves if app else []
-    origin, changes = item.origin.position, app.addresses if app else []
+    origin, changes = item.origin.place, app.addresses if app else []
     return ItemReport(item.id or origin, item.kind, status, file, origin, remarks, secrets, moves, fields, changes)
 
 

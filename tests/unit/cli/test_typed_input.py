@@ -407,8 +407,7 @@ def test_any_edit_of_an_app_file(scratch: Path, edits: list[tuple[float, int, st
 @SEEDED
 @given(JSON, st.sampled_from([None, 1]))
 def test_any_json_is_read_as_the_standard_library_reads_it(scratch: Path, data: Any, indent: int | None) -> None:
-    (scratch / "x.json").write_text(json.dumps(data, indent=indent), encoding="utf-8")
-    assert json_source.load_apps(scratch / "x.json")[1] == data
+    assert json_source.parse_apps(json.dumps(data, indent=indent), Path("x.json"))[1] == data
     for content in (data, {"id": "a", **data} if isinstance(data, dict) else {"id": "a", "dependencies": data}):
         (scratch / "x.json").write_text(json.dumps(content), encoding="utf-8")
         assert_loads_or_explains(lambda: read_apps(scratch / "x.json"))

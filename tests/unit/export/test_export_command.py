@@ -90,7 +90,7 @@ def test_strict_needs_everything_mapped(fields: dict[str, Any], status: int) -> 
         ("", "the file is empty"),
         ({"apps": []}, "the source has no app"),
         ({"id": "${env.NAME}"}, "the id has a placeholder"),
-        ([docker("/a"), docker("a")], "/a is also defined in apps.json at [0]"),
+        ([docker("/a"), docker("a")], "/a is also defined in apps.json:1"),
         ([docker("/a/b"), docker("/a.b")], "/a.b and /a/b both get the name a-b"),
     ],
 )

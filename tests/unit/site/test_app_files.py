@@ -99,8 +99,8 @@ def test_problems_of_all_files_are_shown_together() -> None:
     files = {"a.json": '{"id": "a",\n"cpus": "many",\n"mem": 1, "mem": 2}', "b.json": '{"id": "b",\n}'}
     found = problems(files, "app_files: [apps]\nnmae: x")
     assert [problem for problem in found if "b.json" not in problem] == [
-        "apps/a.json: cpus: expected a number, got a string",
-        "apps/a.json: mem: duplicate key",
+        "apps/a.json:2: cpus: expected a number, got a string",
+        "apps/a.json:3: mem: duplicate key, first used in line 3",
         "demo.yml:4: nmae: unknown parameter",
     ]
     assert found[2].endswith("is not JSON: trailing comma before a closing bracket")
@@ -109,28 +109,28 @@ def test_problems_of_all_files_are_shown_together() -> None:
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
-        ({"id": "/mqtt", "containers": []}, " /mqtt is a pod, and only apps are deployed"),
-        ({"id": "iot", "pods": [{"id": "mqtt"}]}, " pods[0]: /iot/mqtt is a pod"),
-        ([{"id": "/mqtt", "spec": {"containers": []}}], " [0]: /mqtt is a pod"),
-        ({"id": ""}, " id: '' is not the id of a Marathon app"),
-        ({"id": "Shop"}, " id: 'Shop' is not the id of a Marathon app"),
-        ({"id": "../web"}, " id: '../web' is not the id"),
-        ({"id": "${NAME}"}, " id: '${NAME}' has a placeholder"),
-        ({"cmd": "x"}, " id: required field missing"),
-        ({"id": "a", "apps": [{"id": "/b/c"}]}, " apps[0].id: /b/c is not inside its group /a"),
-        ({"id": "a", "apps": [], "env": {}}, " env: /a is a group, which has no such field"),
-        ({"id": "a", "dependencies": ["../../b"]}, " dependencies[0]: '../../b' is not the id of an app or group"),
-        ({"id": "mysql"}, " the section `mysql` already defines the app mysql"),
-        ([WEB, WEB], " [1]: apps/x.json at [0] already defines the app web"),
-        ([WEB, {"id": "web/a"}], " [0]: /web cannot be both an app and the group of /web/a (apps/x.json at [1])"),
+        ({"id": "/mqtt", "containers": []}, "1: /mqtt is a pod, and only apps are deployed"),
+        ({"id": "iot", "pods": [{"id": "mqtt"}]}, "4: pods[0]: /iot/mqtt is a pod"),
+        ([{"id": "/mqtt", "spec": {"containers": []}}], "2: [0]: /mqtt is a pod"),
+        ({"id": ""}, "2: id: '' is not the id of a Marathon app"),
+        ({"id": "Shop"}, "2: id: 'Shop' is not the id of a Marathon app"),
+        ({"id": "../web"}, "2: id: '../web' is not the id"),
+        ({"id": "${NAME}"}, "2: id: '${NAME}' has a placeholder"),
+        ({"cmd": "x"}, "1: id: required field missing"),
+        ({"id": "a", "apps": [{"id": "/b/c"}]}, "5: apps[0].id: /b/c is not inside its group /a"),
+        ({"id": "a", "apps": [], "env": {}}, "4: env: /a is a group, which has no such field"),
+        ({"id": "a", "dependencies": ["../../b"]}, "4: dependencies[0]: '../../b' is not the id of an app or group"),
+        ({"id": "mysql"}, "1: the section `mysql` already defines the app mysql"),
+        ([WEB, WEB], "6: [1]: apps/x.json:2 already defines the app web"),
+        ([WEB, {"id": "web/a"}], "2: [0]: /web cannot be both an app and the group of /web/a (apps/x.json:6)"),
         ("```json\n{}\n```", "1: is not JSON: the line is a Markdown code fence"),
         ("", "1: is not JSON: the file is empty"),
         ('{"id": "a",\n// note\n}', "2: is not JSON: JSON has no comments"),
         ('{"id": "a"\n，"cpus": 1}', "2: is not JSON: the line contains '，' (U+FF0C"),
         ('{"id": “a”}', "1: is not JSON: the line contains '“' (U+201C"),
         ('{"id": "a",\n"cpus": {{ cpus }}}', "2: is not JSON: it has a placeholder of a template"),
-        ('{"id": "a",\n"cpus": NaN}', " cpus: not a finite decimal number"),
-        ('{"id": "a", "labels": ' + '{"a":' * 900 + "1" + "}" * 901, " more than 50 JSON lists or objects"),
+        ('{"id": "a",\n"cpus": NaN}', "2: cpus: not a finite decimal number"),
+        ('{"id": "a", "labels": ' + '{"a":' * 900 + "1" + "}" * 901, "1: more than 50 JSON lists or objects"),
     ],
 )
 def test_a_wrong_file_gets_one_message(content: Any, expected: str) -> None:
@@ -203,7 +203,7 @@ newField: {a: [1]}
 def test_a_missing_secret_is_reported_in_the_file_of_its_app() -> None:
     loaded = site({"web.json": {"id": "shop", "apps": [WEB | {"env": {"A": {"secret": "file:key"}}}]}})
     (problem,) = loaded.missing_secrets({"4"})
-    assert (problem.file.name, problem.line, problem.field) == ("web.json", 0, "apps[0].env.A")
+    assert (problem.file.name, problem.line, problem.field) == ("web.json", 8, "apps[0].env.A")
     assert problem.message.startswith(f"file:{Path.cwd()}/apps/key: ")
 
 
@@ -244,10 +244,7 @@ def test_groups_are_flattened_and_ordered() -> None:
     assert loaded.apps[api] == {}  # as in Marathon, so that an app that was deployed in its group does not differ
     assert loaded.app_needs(web) == (api, "mysql", redis, mongo)
     assert loaded.undeclared_dependencies(web) == ("/auth",)
-    assert (loaded.app_origin("front"), loaded.app_origin(web)) == (
-        "demo.yml:4",
-        f"{Path.cwd()}/apps/product.json at groups[0].apps[0]",
-    )
+    assert (loaded.app_origin("front"), loaded.app_origin(web)) == ("demo.yml:4", f"{Path.cwd()}/apps/product.json:10")
 
 
 @pytest.mark.parametrize(
@@ -270,7 +267,7 @@ def test_a_cycle_is_refused_with_its_members() -> None:
         "a.json": {"id": "a", "dependencies": ["/g"]},
         "g.json": {"id": "g", "dependencies": ["/a"], "apps": [WEB]},
     }
-    assert problems(files) == ["apps/a.json: dependencies: the dependencies form a cycle: /a -> /g/web -> /a"]
+    assert problems(files) == ["apps/a.json:3: dependencies: the dependencies form a cycle: /a -> /g/web -> /a"]
 
 
 def test_a_chain_of_a_thousand_apps_is_ordered() -> None:

@@ -37,7 +37,7 @@ def test_a_misspelt_field_of_an_app_is_a_warning(tmp_path: Path) -> None:
     (tmp_path / "db.json").write_text('{"id": "db", "cmd": "x", "tasks": [],\n"healthChecks": [{"pth": "/"}]}')
     site = load(tmp_path, "apps: {web: {cmd: x, instance: 2, labels: {any: name}}}\napp_files: [db.json]")
     assert [(problem.file.name, problem.line, problem.hint) for problem in site.without_effect()] == [
-        ("db.json", 0, "did you mean path?"),
+        ("db.json", 2, "did you mean path?"),
         ("site.yml", 3, "did you mean instances?"),
     ]
 

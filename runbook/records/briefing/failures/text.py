@@ -95,8 +95,7 @@ def _format_suspected_parameters(record: ShownRecord, parameters: Iterable[Entry
     for parameter in parameters:
         file = record.name_file(parameter["file"])
         reason = "the error mentions" if parameter["mentioned"] else "possible cause: this run changed"
-        place = f"{file}:{parameter['line']}" if parameter["line"] else file
-        places.append((f"{parameter['field']} ({place})", reason))
+        places.append((f"{parameter['field']} ({file}:{parameter['line']})", reason))
     for reason, fields in _group_names_by_text(places).items():
         yield f"{reason} {_abbreviate_names(record, fields)}"
 

@@ -344,7 +344,7 @@ def test_an_app_of_the_parameters_has_its_id_and_keeps_its_references() -> None:
     assert "hello" in str(refused.value.hint)
 
 
-@pytest.mark.parametrize(("text", "line"), [('{"id":\n oops}', 2), ("[]", 1), ('{"cmd": "true"}', 0)])
+@pytest.mark.parametrize(("text", "line"), [('{"id":\n oops}', 2), ("[]", 1), ('{"cmd": "true"}', 1)])
 def test_a_file_without_an_app_is_refused_with_its_line(tmp_path: Path, text: str, line: int) -> None:
     file = tmp_path / "marathon-test.json"
     with pytest.raises(ParameterError, match="cannot be read"):
@@ -359,7 +359,7 @@ def test_a_file_without_an_app_is_refused_with_its_line(tmp_path: Path, text: st
 def test_a_secret_in_a_file_is_a_reference_relative_to_it(tmp_path: Path) -> None:
     file = tmp_path / "app.json"
     file.write_text('{"id": "db",\n"env": {"A": "1",\n"DB_PASSWORD": "hunter22"}}')
-    with pytest.raises(ParameterError, match=r"app\.json: env\.DB_PASSWORD: must be a reference") as refused:
+    with pytest.raises(ParameterError, match=r"app\.json:3: env\.DB_PASSWORD: must be a reference") as refused:
         app_from_file(file)
     assert "hunter22" not in str(refused.value)
     file.write_text('{"id": "db", "env": {"DB_PASSWORD": {"secret": "file:secret"}}}')
