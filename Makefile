@@ -126,9 +126,6 @@ quick-programs:
 test: quick-programs check ## the checks and the quick tests; needs no root, Docker, conda or browser
 	$(PYTEST) -n $(JOBS) -m 'not integration and not long and not lock' tests/simulation tests/unit rehearsal/tests/unit
 
-.PHONY: quick
-quick: test ## the same
-
 # Client libraries of other projects for the contract tests. The file explains why they are installed separately.
 $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(VENV)/.ready
 	@$(BIN)/python -m pip install -q --no-deps --no-build-isolation --require-hashes -r $<
@@ -164,7 +161,7 @@ example: new-nodes lab ## renew the record in outputs/example; recreates the lab
 .PHONY: transcripts
 transcripts: new-nodes lab ## renew the output in the guides, or of SCENES; recreates the lab's nodes, which lose their data
 	$(call need,unshare:util-linux mount hostname age createrepo_c:createrepo-c openssl ssh-keygen:openssh-client)
-	$(BIN)/python -m docs.transcripts $(or $(SCENES),$(PAGES))
+	$(BIN)/python -m docs.transcripts $(SCENES)
 
 .PHONY: open
 open: environment ## JupyterLab on copies of the notebooks, with a start page and a record

@@ -79,7 +79,7 @@ class Timing:
         outputs = store.with_name("outputs")
         if outputs.exists() and not store.exists():  # a backup fails if its records know of a store that is gone
             shutil.rmtree(outputs)
-        options = ("--only", part, "--to", store, "--recipient", recipient, "--outputs", outputs)
+        options = ("--only", part, "--directory", store, "--recipient", recipient, "--outputs", outputs)
         notebooks = ("--notebooks", report.RESULTS.parents[1] / "notebooks")
         words = (Path(sys.executable).with_name("runbook"), "backup", site_file, *options, *notebooks)
         with _family_memory() as samples:

@@ -29,7 +29,7 @@ HOSTS = 3
 RUNBOOK = str(Path(sys.executable).with_name("runbook"))
 ENVIRONMENT = {"PYTHONPATH": str(Path(__file__).parents[1])}
 CELLS = (
-    "from benchmarks.site_chapter import Agents\n\nchapter = Agents.open(site_file, mode, yes)",
+    "from benchmarks.site_chapter import Agents\n\nchapter = Agents.open(site_file, mode, approve_all=approve_all)",
     "chapter.converge()",
     "chapter.finish()",
 )
@@ -51,7 +51,7 @@ def prepare(hosts: Fleet, count: int) -> list[str]:
     """Write the notebook and `count` parameter files, which all name the same hosts. Return the files."""
     for name in ("sites", "notebooks"):
         (hosts.directory / name).mkdir()
-    parameters = new_code_cell('site_file = ""\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
+    parameters = new_code_cell('site_file = ""\nmode = "plan"\napprove_all = False', metadata={"tags": ["parameters"]})
     kernel = {"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}}
     notebook = new_notebook(cells=[parameters, *map(new_code_cell, CELLS)], metadata=kernel)
     nbformat.write(notebook, hosts.directory / "notebooks" / "00_agents.ipynb")

@@ -23,7 +23,7 @@ from benchmarks import report
 from benchmarks.report import Sheet
 from runbook.services.common.http.client import Answer
 from runbook.services.mesos.model import ClusterState, decode_state
-from runbook.services.mesos.tables import frameworks_table, resources_table, slaves_table, tasks_table
+from runbook.services.mesos.tables import frameworks_table, resources_table, slaves_table
 
 RECORDED = Path(__file__).parent.parent / "tests" / "payloads" / "mesos-0.28.0" / "one-node" / "master_state.json"
 ROUNDS = 5
@@ -75,7 +75,7 @@ def main(slaves: int, tasks: int, save: bool) -> None:
     framework_tasks = parsed["frameworks"][0]["tasks"]
 
     def all_tables(state: ClusterState) -> None:
-        for table in (slaves_table, tasks_table, frameworks_table, resources_table):
+        for table in (slaves_table, frameworks_table, resources_table):
             table(state)
 
     def normalized() -> None:
@@ -86,10 +86,9 @@ def main(slaves: int, tasks: int, save: bool) -> None:
         "json.loads of the same bytes": best(lambda: json.loads(document)),
         "pandas.json_normalize, slaves and tasks, untyped": best(normalized),
         "slaves_table": best(lambda: slaves_table(state)),
-        "tasks_table": best(lambda: tasks_table(state)),
         "frameworks_table": best(lambda: frameworks_table(state)),
         "resources_table": best(lambda: resources_table(state)),
-        "all four tables": best(lambda: all_tables(state)),
+        "all three tables": best(lambda: all_tables(state)),
         "decoding by the client": best(lambda: decode_state(answer)),
         "from bytes to all tables": best(lambda: all_tables(decode_state(answer))),
     }

@@ -27,8 +27,7 @@ from sphinx.pycode import ModuleAnalyzer
 
 import runbook.steps
 from docs import json_schema, versions
-from runbook import chapters, cli
-from runbook._released.sections import list_renamed
+from runbook import cli
 from runbook.causes import Area
 from runbook.causes.catalogue import causes_of
 from runbook.causes.cause import in_general
@@ -299,15 +298,6 @@ def _literal(text: str) -> str:
     return re.sub(r"(`[^`]*`)|([*<\[])", lambda match: match[1] or f"\\{match[2]}", text)
 
 
-def _section_names() -> str:
-    """Return the table of the sections that have an old name."""
-    lines = ["| chapter | old name | name |", "| --- | --- | --- |"]
-    for name in chapters.MODULES:
-        kind = getattr(chapters, name)
-        lines += [f"| {kind.number} `{name}` | `{old}` | `{new}` |" for old, new in list_renamed(kind).items()]
-    return "\n".join(lines)
-
-
 PARTS: Mapping[str, Callable[[], str]] = {
     "parameters": _parameters,
     "commands": _commands,
@@ -315,7 +305,6 @@ PARTS: Mapping[str, Callable[[], str]] = {
     "exit-statuses": _exit_statuses,
     "costs": _costs,
     "causes": _causes,
-    "section-names": _section_names,
 }
 
 

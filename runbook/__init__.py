@@ -17,9 +17,6 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from importlib.machinery import ModuleSpec
-
     from runbook.chapter import Chapter as Chapter
     from runbook.chapter import section as section
     from runbook.errors import RunbookError as RunbookError
@@ -125,30 +122,11 @@ _MODULES = {name: f"{__name__}.{module}" for module, names in _PUBLIC.items() fo
 __all__ = sorted(_MODULES)
 
 
-class _ReleasedFinder:
-    """Lets `_released` add the paths and names of earlier releases to each module of this package that is imported."""
-
-    @staticmethod
-    def find_spec(name: str, path: "Sequence[str] | None", target: object = None) -> "ModuleSpec | None":
-        """Return the import spec of a runbook module that has old names or an old path; None for any other."""
-        if not name.startswith("runbook.") or name.startswith("runbook._released"):
-            return None
-        from runbook._released.importing import find_spec
-
-        return find_spec(name, path)
-
-
-sys.meta_path.insert(0, _ReleasedFinder())
-
-
 def __getattr__(name: str) -> object:
-    """Import and return a public name, or else look it up among those of earlier releases (`_released`)."""
-    if name in _MODULES:
-        return getattr(import_module(_MODULES[name]), name)
-    import_module("runbook._util")  # lets the finder load `_released`: doing so beside it could deadlock two threads
-    from runbook._released.lookup import old_attribute
-
-    return old_attribute(__name__, name)
+    """Import and return a public name."""
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(_MODULES[name]), name)
 
 
 def __dir__() -> list[str]:

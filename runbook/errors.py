@@ -15,6 +15,7 @@ from typing import Any, Self
 
 MAY_HAVE_CHANGED = "the change may have been made"
 """Ends the summary of a step whose script was cut off."""
+RENEW = "renew the shipped notebooks with `runbook init --upgrade DIRECTORY`"
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
 RUN_AGAIN = "fix the errors above, then run again; completed steps are skipped"
 HINT = "\n  hint: "

@@ -16,11 +16,11 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
 from runbook import events
-from runbook.chapter import Chapter
 from runbook.records import record
 from runbook.remote.ssh import routes, session
 from runbook.remote.ssh.shell import Piece
 from runbook.rollout.startup import skip_iri_grammar
+from runbook.running.run import ChapterRun
 from tests.support.confinement import confine_writes
 from tests.support.lint.centos7 import violations
 from tests.support.reruns import WITH_DAEMONS, refuse_unjustified
@@ -111,8 +111,8 @@ def working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, locks: Pa
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv(record.VARIABLE, raising=False)
     yield tmp_path
-    if Chapter.current is not None:
-        Chapter.current.close()
+    if ChapterRun.open_chapter is not None:
+        ChapterRun.open_chapter.close()
 
 
 @pytest.fixture

@@ -17,7 +17,6 @@ from typing import Any
 import click
 
 from runbook import __version__
-from runbook._released import checkout
 from runbook._util.exit_handlers import skip_final_collection
 from runbook._util.stdio import VISIBLE, accept_any_text
 from runbook.cli import overview
@@ -64,7 +63,7 @@ class Refused(click.ClickException):
 
 def _find_plugins() -> EntryPoints:
     """Return the commands that other distributions add by an entry point of the group `runbook.commands`."""
-    return checkout.with_lab(entry_points(group="runbook.commands"))
+    return entry_points(group="runbook.commands")
 
 
 def _keep_summaries_whole(command: click.Command) -> None:

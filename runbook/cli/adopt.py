@@ -45,7 +45,6 @@ _TYPED = f"env:{_VARIABLE}"
 @click.option("--ca", type=FILE, help="CA of Marathon and Mesos, if they speak HTTPS.  [default: the public CAs]")
 @click.option(
     "--to",
-    "--output",
     "output",
     type=FILE,
     default=Path("adopted.yml"),

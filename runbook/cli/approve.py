@@ -15,9 +15,7 @@ from runbook.errors import RecordError
 @click.command()
 @click.argument("record", type=DIRECTORY)
 @click.option("--gate", required=True, shell_complete=completion.gates, help="The gate at which the rollout waits.")
-@click.option(
-    "--hash", "--plan", "plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest]"
-)
+@click.option("--hash", "plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest]")
 @click.option(
     "--sign", "key", type=SIGNING_KEY, metavar="KEY", help="An Ed25519 key: a file, `agent`, or agent:FINGERPRINT."
 )

@@ -18,7 +18,6 @@ from runbook.cli.backup_pruning import backup_prune
 from runbook.cli.common import (
     DIRECTORY,
     FILE,
-    Decorator,
     combined,
     echo,
     flag_of,
@@ -42,6 +41,9 @@ identity_option = click.option(
 signers_option = click.option(
     "--signers", type=FILE, help="Refuse a backup that no key in this allowed signers file of ssh-keygen has signed."
 )
+directory_option = click.option(
+    "--directory", type=STORE, help="The directory of the backups.  [default: backups.store of SITE]"
+)
 of_site_option = click.option("--of-site", metavar="NAME", help="The site that was backed up, if it has another name.")
 without_option = list_option("--without", metavar="PARTS", help="Leave out these parts.")
 saving_options = combined(
@@ -60,12 +62,6 @@ saving_options = combined(
     ),
     click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB."),
 )
-
-
-def directory_option(released: str) -> Decorator:
-    """Return the option for the directory of the backups. `released` is its earlier name in this command."""
-    text = "The directory of the backups.  [default: backups.store of SITE]"
-    return click.option("--directory", released, type=STORE, help=text)
 
 
 def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
@@ -151,7 +147,7 @@ def backup() -> None:
 
 @backup.command("make")
 @site_argument
-@directory_option("--to")
+@directory_option
 @saving_options
 @click.option(
     "--mode",
@@ -252,9 +248,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
 @backup.command("extract")
 @store_argument
 @click.option("--to", "target", type=DIRECTORY, required=True, help="A directory that does not exist yet.")
-@click.option(
-    "--only", "--part", "part", metavar="PART", default="parameters", show_default=True, help="The part to write."
-)
+@click.option("--only", "part", metavar="PART", default="parameters", show_default=True, help="The part to write.")
 @backup_option
 @identity_option
 @signers_option

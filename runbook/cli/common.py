@@ -231,7 +231,7 @@ def list_option(*flags: str, **settings: Any) -> Decorator:
 
 
 def flag_of(parameter: click.Parameter) -> str:
-    """Return the name of an option in messages: its first long one. Those after it are of earlier releases."""
+    """Return the name of an option in messages: its first long one."""
     return next((flag for flag in parameter.opts if flag.startswith("--")), parameter.opts[0])
 
 

@@ -201,7 +201,6 @@ def fleet_operate(ctx: click.Context, /, name: str | None, parameters: dict[str,
 @fleet.command("backup")
 @click.option(
     "--directory",
-    "--to",
     type=PathText(hint=STORE_HINT),
     metavar="DIR",
     help="Save each site to DIR/SITE, on the machine that runs it.",

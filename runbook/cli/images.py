@@ -16,7 +16,7 @@ def images() -> None:
 
 @images.command("save")
 @site_argument
-@names_option("--images", "--only", "names", help="Save only these images, by their keys in SITE.")
+@names_option("--images", "names", help="Save only these images, by their keys in SITE.")
 @click.option("--no-pull", is_flag=True, help="Save images that this machine's Docker already has; do not pull.")
 def images_save(site: Path, names: tuple[str, ...], no_pull: bool) -> None:
     """Pull the images of SITE and save them as archives.

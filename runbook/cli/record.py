@@ -135,7 +135,6 @@ def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
 @click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
 @click.option(
     "--sign",
-    "--key",
     "key",
     type=SIGNING_KEY,
     metavar="KEY",

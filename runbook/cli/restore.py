@@ -24,7 +24,7 @@ from runbook.cli.running import record_options
 
 @click.command()
 @site_argument
-@directory_option("--from")
+@directory_option
 @backup_option
 @click.option(
     "--before",

@@ -31,7 +31,6 @@ FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", 
 _SCOPE_OPTIONS = (
     click.option(
         "--parallel",
-        "--max-concurrency",
         "max_concurrency",
         metavar="N|P%",
         help="How many hosts are changed at the same time: a number, or a percentage of the hosts of a step. Services "

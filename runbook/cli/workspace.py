@@ -89,7 +89,7 @@ def open(
 @click.command()
 @click.argument("directory", type=DIRECTORY)
 @click.option("--name", help="Name of the cluster and of its parameter file.  [default: the name of DIRECTORY]")
-@names_option("--hosts", "--host", metavar="[NAME=]ADDRESS,…", help="The hosts of the cluster; may be repeated.")
+@names_option("--hosts", metavar="[NAME=]ADDRESS,…", help="The hosts of the cluster; may be repeated.")
 @click.option("--user", help="User for SSH.  [default: as in --ssh-config, or root]")
 @ssh_config_option
 @click.option(

@@ -59,7 +59,3 @@ class Operation(Chapter):
         caption = f"{plural(len(steps), 'step')}: {counts}" if steps else "nothing to do"
         frame = pd.DataFrame(rows, columns=["host", "step", "status", "summary"])
         return StepTable(frame, caption, states=("status",), headings={"host": "where"})
-
-    # names of earlier releases
-    _on, _include, _ask, _agree, _await, _changes = on, include, ask, agree, wait_until, changes
-    _api = Chapter.run_step

@@ -43,7 +43,7 @@ class PageChapter(Chapter, ABC):
 
     In mode `plan` actions show what they would do. In mode `apply` each action asks for approval at a gate on the page,
     and holds the lock of the cluster while it changes something. Approvals in the parameters are ignored; `open`
-    raises ParameterError for `yes` and for mode `verify`.
+    raises ParameterError for `approve_all` and for mode `verify`.
 
     The session ends with `end()`, with the button on the page, or when the Jupyter kernel is shut down. If the kernel
     is killed, the record stays open, and shows the session and a running action as died.
@@ -54,14 +54,14 @@ class PageChapter(Chapter, ABC):
     ends_with_error = False  # the page shows the error of an action, and accepts the next one
 
     @classmethod
-    def _problems(cls, mode: object, yes: object, active_checks: object, arguments: Iterable[str]) -> list[Problem]:
-        """Return the problems of the notebook's parameters. A page also refuses mode `verify` and `yes`."""
+    def _problems(cls, mode: object, yes: bool, active_checks: object, arguments: Iterable[str]) -> list[Problem]:
+        """Return the problems of the notebook's parameters. A page also refuses mode `verify` and `approve_all`."""
         problems = super()._problems(mode, yes, active_checks, arguments)
         if mode == Mode.VERIFY:
             problems.append(Problem(NOTEBOOK, 0, "mode", "this page has no verify mode", "use plan or apply"))
-        if yes is True:
+        if yes:
             message = "this page asks for approval of every action"
-            problems.append(Problem(NOTEBOOK, 0, "yes", message, "set both `yes` and `approve_all` to False"))
+            problems.append(Problem(NOTEBOOK, 0, "approve_all", message, "set it to False"))
         return problems
 
     def __init__(self, site: Site, mode: Mode = Mode.PLAN, *, yes: bool = False, active_checks: bool = False) -> None:

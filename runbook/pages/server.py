@@ -107,7 +107,7 @@ def serve(
     own.refuse_foreign(notebook.parent, [notebook])
     sockets.check_port(bind, port, "bind", "choose another --port or --bind")
     token = token_urlsafe(32)
-    values = {"site_file": str(site.file.absolute()), "mode": mode.value, "yes": False, **parameters}
+    values = {"site_file": str(site.file.absolute()), "mode": mode.value, "approve_all": False, **parameters}
     if reason:
         if "reason" not in Notebook(notebook).defaults:
             hint = "update the notebook with `runbook init --upgrade DIRECTORY`, or remove --reason"

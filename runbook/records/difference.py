@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from runbook import outcomes
-from runbook._released.records import reworded
+from runbook.records.first_release import reworded
 from runbook.records.history import History, SectionHistory
 from runbook.site.schema import GATES, HostParameters, SiteParameters
 

@@ -134,11 +134,6 @@ class ChapterHistory:
             sections = [section for section in sections if section.name]
         return sections[-1] if sections else None
 
-    @property
-    def achieved(self) -> Outcome:
-        """The outcome of the runs so far. It is `changed` even if only an unfinished section made a change."""
-        return self.achieved_by(section for section in self.sections if section.completed)
-
     def achieved_by(self, kept: Iterable[SectionHistory]) -> Outcome:
         """Return the worst outcome of the `kept` sections, at least `changed` if any section changed something."""
         changed = [Outcome.CHANGED] if self.has_changed else []

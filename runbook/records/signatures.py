@@ -61,7 +61,7 @@ def add(directory: Path, reference: str | None, note: Callable[[str], None]) -> 
     """
     signing = settings.signing()
     if (reference := reference or signing.key) is None:
-        raise SigningError("no signing key is given", f"use --key, or set signing.key in {settings.path()}")
+        raise SigningError("no signing key is given", f"use --sign, or set signing.key in {settings.path()}")
     key = keys.load(reference)
     # The record's own statement is last: if this is interrupted, the same call completes it.
     present = {

@@ -120,10 +120,6 @@ class ApplyResult:
         """Return the results with one of these statuses."""
         return tuple(result for result in self.results if result.status in statuses)
 
-    def failed_hosts(self, step: str) -> list[str]:
-        """Return the hosts on which the step with this label failed."""
-        return [result.host for result in self.having(Status.FAILED) if result.step == step]
-
     @property
     def counts(self) -> Counter[Status]:
         """The number of results with each status."""

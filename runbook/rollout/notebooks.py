@@ -19,7 +19,7 @@ from runbook import own
 from runbook._util.hashing import file_sha256
 from runbook._util.numbering import is_chapter_number
 from runbook._util.paths import from_notebook
-from runbook.errors import COMMAND_LINE, ParameterError, Problem
+from runbook.errors import COMMAND_LINE, RENEW, ParameterError, Problem
 from runbook.rollout import loaded, outline
 from runbook.rollout.kernels import engine
 from runbook.site import Role, Site
@@ -111,9 +111,11 @@ class Notebook:
         """
         nb = self._load_node()
         nb.metadata.papermill["input_path"] = str(self.path)
-        parameters = {engine.current_name(nb, name): value for name, value in parameters.items()}
-        engine.refuse_unknown(nb, parameters)
         present = engine.parameters_of(nb)
+        if "approve_all" in parameters and "approve_all" not in present:
+            hint = f"{RENEW}; in a notebook of your own, add it and pass it to `open`"
+            raise ParameterError.of(self.path, "approve_all", "the notebook has no such parameter", hint)
+        engine.refuse_unknown(nb, parameters)
         values = {
             **parameters,
             **{name: value for name, value in optional.items() if name in present - set(parameters)},

@@ -49,13 +49,9 @@ def sections_of(notebook: Path) -> tuple[str, ...]:
                 imported |= {alias.asname or alias.name: f"{module}.{alias.name}" for alias in names}
             case ast.ClassDef(name=name, bases=bases):
                 inherited = {key: number for base in reversed(bases) for key, number in find_sections(base).items()}
-                known[name] = _merge_sections(inherited, _find_declared_sections(node))
+                known[name] = inherited | _find_declared_sections(node)
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Attribute(value=kind, attr="open"))):
                 known[name] = find_sections(kind)
-            case ast.Assign(targets=[ast.Name(id=name)], value=ast.Call(func=ast.Name(id=called))) if (
-                called in imported
-            ):
-                known[name] = find_sections(ast.Name(called))  # as the first notebooks open a chapter
             case ast.Call(func=ast.Attribute(value=ast.Name(id=name), attr=method), args=arguments) if name in known:
                 if method in known[name]:
                     numbers.append(known[name][method](node))
@@ -104,12 +100,6 @@ def _find_declared_sections(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call]
     return sections
 
 
-def _merge_sections(inherited: Methods, declared: Methods) -> Methods:
-    """Return the sections of a subclass. An override replaces the inherited section under each of its names."""
-    replaced = {inherited[name]: number for name, number in declared.items() if name in inherited}
-    return {name: replaced.get(number, number) for name, number in inherited.items()} | dict(declared)
-
-
 def _import_sections(name: str) -> Methods:
     """Import the class with this dotted name as a kernel would. Return its sections; {} if the import fails."""
     path = list(sys.path)
@@ -123,8 +113,7 @@ def _import_sections(name: str) -> Methods:
     finally:
         sys.path[:] = path
     members = inspect.getmembers(kind, lambda member: inspect.isfunction(member) and hasattr(member, ATTRIBUTE))
-    numberings = {method: _build_numbering(method) for _, method in members}  # both names of a section share one
-    return {key: numberings[method] for key, method in members}
+    return {key: _build_numbering(method) for key, method in members}
 
 
 def _build_numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | None]:

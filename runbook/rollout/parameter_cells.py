@@ -11,7 +11,7 @@ DEFAULTS, INJECTED = "parameters", "injected-parameters"
 RECORD = "_runbook_record"
 """The variable that ties the parameters, and so the approvals, of a record's notebook to that record."""
 HARMLESS = {"mode": "plan", "yes": False, "approve_all": False, "active_checks": False, "reason": ""}
-"""The defaults in a record's notebook, which apply if papermill runs it again."""
+"""The defaults in a record's notebook, which apply if papermill runs it again. Older records have `yes`."""
 
 
 def end_approvals(notebook: Any, record: str) -> None:

@@ -112,7 +112,12 @@ def _choose_notebooks(request: RolloutRequest, site: Site) -> _NotebookChoice:
         spans = request.scope.spans(present, resumed.notebooks(named) if resumed else named)
         unselected = [notebook for notebook in present if notebook not in spans]
 
-    values = {"site_file": str(request.site_file), "mode": request.mode.value, "yes": request.yes, **request.parameters}
+    values = {
+        "site_file": str(request.site_file),
+        "mode": request.mode.value,
+        "approve_all": request.yes,
+        **request.parameters,
+    }
     idle, pending = {}, {}
     for notebook in spans:
         if resumed is not None and resumed.is_completed(notebook.number):

@@ -11,9 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial, update_wrapper
 from typing import Any
 
-from runbook._released.sections import find_current_name, find_first_name
 from runbook._util.hashing import sha256
-from runbook.errors import DriftFound
+from runbook.errors import HINT, RENEW, DriftFound
 from runbook.live.view import LiveView
 from runbook.outcomes import Outcome
 from runbook.remote.modes import Mode
@@ -47,8 +46,8 @@ class SectionMethod:
         values = self._bind_arguments(args, kwargs)
         number = self._number if isinstance(self._number, str) else self._number(**values)
         title = self._title.format(site=run.chapter.site, **values)
+        name = self._method.__name__
         # Tells calls with different arguments apart, when a cell is rerun or a rollout is resumed.
-        name = find_first_name(type(run.chapter), self._method.__name__)
         identity = sha256(redact(f"{name}{values!r}").encode())[:12]
         method = partial(self._method, run.chapter, *args, **kwargs)
 
@@ -64,7 +63,7 @@ class SectionMethod:
             return method()
         if run.is_included:
             return call_with_diagnosis()
-        only_reads = find_current_name(type(run.chapter), name).startswith(reading.PREFIX)
+        only_reads = name.startswith(reading.PREFIX)
         if only_reads and run.is_reading:
             return method()
         if only_reads and not run.is_open:
@@ -87,6 +86,15 @@ class SectionMethod:
         bound.apply_defaults()
         _, *arguments = bound.arguments.items()
         return dict(arguments)
+
+
+def describe_unknown_cell(kind: type, name: str) -> str:
+    """Return the message for a notebook that calls `name`, which a chapter of this kind lacks."""
+    cells = [cell for cell, member in inspect.getmembers(kind) if hasattr(member, outline.ATTRIBUTE)]
+    return (
+        f"{kind.__name__} has no cell or attribute {name!r}; its cells are {', '.join(cells)}"
+        f"{HINT}correct the name, or {RENEW}"
+    )
 
 
 def _run_section(run: ChapterRun, number: str, title: str, identity: str, method: Callable[[], Any]) -> Any:

@@ -19,7 +19,7 @@ from runbook.running.protocol import Runnable
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
 
-_OF_ANY_NOTEBOOK = ("site_file", "mode", "yes", "approve_all", "active_checks", "reason")
+_OF_ANY_NOTEBOOK = ("site_file", "mode", "approve_all", "active_checks", "reason")
 _PLAIN = (str, int, float, list, tuple, dict)
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from IPython.core.getipython import get_ipython
 
 from runbook import output
-from runbook._util.interactive import is_batch, is_interactive
+from runbook._util.interactive import is_interactive
 from runbook._util.names import unknown
 from runbook._util.paths import from_notebook
 from runbook.errors import ParameterError, Problem
@@ -39,12 +39,11 @@ def load_site(kind: type[Runnable], site_file: str | Path) -> Site:
     return site
 
 
-def notebook_problems(mode: object, yes: object, active_checks: object, accepted: frozenset[str]) -> list[Problem]:
+def notebook_problems(mode: object, active_checks: object, accepted: frozenset[str]) -> list[Problem]:
     """Return a problem for each invalid value, and for each parameter of the notebook that is not `accepted`."""
     problems = []
     if mode not in list(Mode):
         problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
-    problems += _validate_boolean("yes", yes)
     problems += _validate_boolean("active_checks", active_checks)
     if not is_interactive():
         problems += unknown(injected_names(), accepted, NOTEBOOK)
@@ -66,18 +65,6 @@ def _validate_boolean(name: str, value: object) -> list[Problem]:
         return []
     hint = "use True or False, with the capital letter and without quotes"
     return [Problem(NOTEBOOK, 0, name, f"expected true or false, got {value!r}", hint)]
-
-
-def approval_of(approve_all: bool) -> Any:
-    """Return the value of a notebook's `approve_all`, or that of `yes`, its former name, if papermill injected it.
-
-    The notebook cannot declare `yes`: papermill would list it, and YAML 1.1 reads that key as a boolean.
-    The value is not validated. A variable `yes` in a person's kernel approves nothing.
-    """
-    values = _read_plain_values()
-    if is_batch() and "approve_all" in values:
-        return values.get("yes", approve_all)
-    return approve_all
 
 
 def reason_text(reason: object) -> str:

@@ -21,7 +21,6 @@ limits       the limits of input
 
 from runbook.site.apps import read_app, read_apps
 from runbook.site.roles import ROLES, Role, RoleFacts
-from runbook.site.rules import environment_problems
 from runbook.site.schema import (
     GATES,
     MYSQL_DOES_NOT_START,
@@ -38,7 +37,7 @@ from runbook.site.schema import (
     RegistryTlsParameters,
     SshParameters,
 )
-from runbook.site.site import Site, with_absolute_references
+from runbook.site.site import Site
 
 __all__ = [
     "GATES",
@@ -59,8 +58,6 @@ __all__ = [
     "RoleFacts",
     "Site",
     "SshParameters",
-    "environment_problems",
     "read_app",
     "read_apps",
-    "with_absolute_references",
 ]

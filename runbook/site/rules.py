@@ -3,7 +3,7 @@
 A rule is a function that yields violations. Its decorator names the fields and sections that it reads. If one of them
 is refused, this rule is skipped and the others are still checked, so that refused values do not hide other problems.
 
-A `rule` refuses the file, so it is for keys that no release has had. A new check of a released key is a `later_rule`.
+A `rule` refuses the file, so stored files must not violate it. For a check that they may, see `find_unwritable`.
 """
 
 from __future__ import annotations
@@ -13,12 +13,11 @@ import operator
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from typing import Any
 
 from runbook._util.wording import plural
 from runbook.errors import Problem
-from runbook.site import app_fields, apps, as_found
+from runbook.site import as_found
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
@@ -29,7 +28,6 @@ from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
     MYSQL_DOES_NOT_START,
     MYSQL_SYSTEM_DATABASES,
-    AppDefinition,
     HostParameters,
     SiteParameters,
 )
@@ -40,7 +38,6 @@ Violation = tuple[Location | str, str, str]
 """The arguments of `ParameterFile.problem`: the location or dotted name of the field, the message, and the hint."""
 Rule = Callable[[OverridableSite, ParameterFile], Iterator[Violation]]
 _RULES: list[tuple[tuple[str, ...], Rule]] = []
-_LATER_RULES: list[Rule] = []
 
 PORTS = tuple(field for facts in ROLES.values() for field in facts.ports)
 """The fields with the ports on which services listen."""
@@ -67,24 +64,6 @@ def violations(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
     for fields, check in _RULES:
         if not any(_is_overlapping(field, other) for field in fields for other in refused):
             yield from itertools.starmap(file.problem, check(site, file))
-
-
-def later_rule(function: Rule) -> Rule:
-    """Declare a rule that files of an earlier release may violate. It is checked for a site that is otherwise valid.
-
-    Such a file loads with a warning. The step that would write the value must raise `Site.refusal_to_write`.
-    """
-    _LATER_RULES.append(function)
-    return function
-
-
-def later_violations(site: OverridableSite, file: ParameterFile) -> dict[Location, Problem]:
-    """Return the violations of the later rules, by the location of the value."""
-    return {
-        as_location(place): file.problem(place, message, hint)
-        for check in _LATER_RULES
-        for place, message, hint in check(site, file)
-    }
 
 
 def _is_overlapping(name: str, other: str) -> bool:
@@ -359,8 +338,17 @@ def entries_as_found_are_valid(site: SiteParameters, file: ParameterFile) -> Ite
     return as_found.violations(site)
 
 
-@later_rule
-def _refuse_unusable_found_flags(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+def find_unwritable(site: SiteParameters, file: ParameterFile) -> dict[Location, Problem]:
+    """Return the problems of the unusable flags in `as_found`, by their location.
+
+    Stored adopted files have such flags, so the file loads with a warning. The step that would write one must raise
+    `Site.refusal_to_write`.
+    """
+    unusable = _find_unusable_found_flags(site, file)
+    return {as_location(place): file.problem(place, message, hint) for place, message, hint in unusable}
+
+
+def _find_unusable_found_flags(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     """Yield a violation for each flag in `as_found` that is malformed, or is a key without a value."""
     yield from as_found.malformed_flags(site)
     for place in file.omitted:
@@ -614,22 +602,3 @@ def approvals_have_reasons(site: SiteParameters, file: ParameterFile) -> Iterato
 
 
 # apps, which `Site.parse` checks with apps.py because they may stand in other files
-
-
-def environment_problems(app: AppDefinition, file: ParameterFile) -> Iterator[Problem]:
-    """Yield the problems of `env` and `secrets` in an app definition that was read from `file`.
-
-    Values are strings, and secrets are references: `{secret: "env:NAME"}`, or the name of a secret that the app's
-    `secrets` defines, as in Marathon.
-    """
-    return itertools.starmap(file.problem, app_fields.environment_violations(app, ()))
-
-
-def app_settings(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Yield the violations of the apps of a site: wrong fields, ids that are used twice, cycles."""
-    for problem in apps.apps_of(site, replace(file, problems=[], refused=set())).problems:
-        yield problem.field, problem.message, problem.hint
-
-
-app_ids_are_unique = app_settings  # released names
-is_secret = app_fields.is_secret

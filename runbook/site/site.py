@@ -17,12 +17,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from pydantic import JsonValue, PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
+from pydantic import PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
 from runbook import secrets
-from runbook._released.site import AppsByKey, SiteApprovals
 from runbook.errors import ParameterError, Problem, SecretError, StepFailed
-from runbook.secrets import SecretReference
 from runbook.site import files, mysql_additions, mysql_definition, overrides, rules
 from runbook.site.app_files import Declaration
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
@@ -33,7 +31,6 @@ from runbook.site.limits import MOST_HOSTS
 from runbook.site.retired import drop_retired
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
-    AppDefinition,
     ArtifactParameters,
     HostParameters,
     HostSlaveParameters,
@@ -153,8 +150,7 @@ class Site(overrides.OverridableSite):
 
             resolved = routes(hosts, file)
             hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
-        apps, approvals = AppsByKey(declared.definitions), SiteApprovals(self.approvals)
-        site = self.model_copy(update={"hosts": hosts, "apps": apps, "approvals": approvals})
+        site = self.model_copy(update={"hosts": hosts, "apps": dict(declared.definitions)})
         if self.software is not None:
             from runbook.site.software import with_software
 
@@ -162,7 +158,7 @@ class Site(overrides.OverridableSite):
             site = site.model_copy(update=uploads)
             site._software = software
         site._file, site._apps = file, declared
-        site._unwritable = rules.later_violations(site, file)
+        site._unwritable = rules.find_unwritable(site, file)
         for guess in guessed_secrets(site):
             guess.register()
         return site
@@ -237,7 +233,7 @@ class Site(overrides.OverridableSite):
     def refusal_to_write(self, location: Location) -> StepFailed | None:
         """Return the error for a step to raise if the value at `location` must not be written to a host; else None.
 
-        A value that violates a `rules.later_rule` does not keep the file from loading, and may stay on a host that has
+        Such a value (`rules.find_unwritable`) does not keep the file from loading, and may stay on a host that has
         it already.
         """
         problem = self._unwritable.get(location)
@@ -440,16 +436,3 @@ def _drop_refused_values(data: Any, location: Location, refused: set[Location], 
         for key, value in data.items()
         if is_accepted((*location, key), value)
     }
-
-
-def with_absolute_references(app: AppDefinition, directory: Path) -> AppDefinition:
-    """Return a copy of an app in which each `file:PATH` under `env` is absolute, resolved from `directory`."""
-    environment = app.get("env")
-    if not isinstance(environment, dict):
-        return app
-    names = secrets.names_of_secrets(app)
-    absolute: dict[str, JsonValue] = dict(environment)
-    for name, value in environment.items():
-        if secrets.is_reference(value, names):
-            absolute[name] = {"secret": SecretReference(value["secret"]).within(directory)}
-    return {**app, "env": absolute}

@@ -269,9 +269,9 @@ class Service(_ServiceBase):
         if running != self.running:
             differences["state"] = (f"{unit.active} ({unit.sub})", "active" if self.running else "inactive")
         elif running:
-            if reasons := self._stale(host, pending):
+            if reasons := self._find_unloaded_updates(host, pending):
                 differences["configuration"] = _describe_outdated(reasons)
-            differences |= self._runs_differently(host)
+            differences |= self._compare_process(host)
         return differences
 
     def _require_usable(self, host: HostFacts, unit: UnitState) -> None:
@@ -360,16 +360,6 @@ class Service(_ServiceBase):
         Subclasses add or remove entries, such as a package. The diff lists them after "older than".
         """
         return self._find_newer_files(host, pending)
-
-    # `compare_on` calls the two hooks above by their released names, so that an override of either name is reached.
-
-    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
-        """Return the result of `_compare_process`."""
-        return self._compare_process(host)
-
-    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
-        """Return the result of `_find_unloaded_updates`."""
-        return self._find_unloaded_updates(host, pending)
 
     def _find_newer_files(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         """Return the watched files that changed, or will change, after the service started. Raises as `newer` does."""

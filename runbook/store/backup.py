@@ -23,7 +23,6 @@ from runbook.store.encryption import Identities
 from runbook.store.layout import LARGEST, MANIFEST, STATEMENT
 from runbook.store.manifest import BackupManifest, Entry
 from runbook.store.pieces import read_archive, read_list
-from runbook.store.proofs import refuted
 
 _READERS = 8
 """How many files are checked at the same time. Each takes a few MB of memory, or 100 MB if it is in pieces."""
@@ -57,11 +56,6 @@ class Backup:
     def id(self) -> str:
         """Its name: the time at which it began, and its site."""
         return self.manifest.id
-
-    @property
-    def is_refuted(self) -> bool:
-        """Whether the last proof of one of its parts failed."""
-        return bool(refuted(self))
 
     def names(self, prefix: str = "") -> list[str]:
         """Return the names of the entries that begin with `prefix`, sorted."""

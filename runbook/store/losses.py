@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 
 from runbook._util.wording import first
 from runbook.store.manifest import BackupManifest
@@ -85,13 +85,3 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
             lost |= dropped
         if lost:
             yield ContentLoss(part, earlier, later, lost, is_major=False)
-
-
-def recent_losses(
-    manifests: Sequence[BackupManifest], later: BackupManifest, part: str, now: datetime
-) -> Iterator[ContentLoss]:
-    """Yield the major losses and shrunk items of the last `REPORTED`. Only for users' code of earlier releases."""
-    for loss in losses(manifests, later, part):
-        noticed = min(other.started for other in (*manifests, later) if other.started > loss.earlier.started)
-        if (loss.is_major or loss.shrunk) and noticed > now - REPORTED:
-            yield loss

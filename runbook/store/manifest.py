@@ -110,11 +110,6 @@ class BackupManifest(msgspec.Struct, frozen=True):
         return not (self.before_restore or self.is_future)
 
     @property
-    def is_regular(self) -> bool:
-        """Whether it is routine and complete."""
-        return self.is_routine and self.complete
-
-    @property
     def size(self) -> int:
         """The bytes of all contents, each counted once."""
         return sum({entry.sha256: entry.size for entry in self.entries.values()}.values())

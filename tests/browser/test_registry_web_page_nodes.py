@@ -24,7 +24,7 @@ def ready() -> Iterator[Prepared]:
 @pytest.fixture
 def url(ready: Prepared, working_directory: Path) -> str:
     """The address of the web UI that chapter 8 runs."""
-    web = RegistryWeb.open(ready.site_file, mode="apply", yes=True)
+    web = RegistryWeb.open(ready.site_file, mode="apply", approve_all=True)
     web.load_image()
     web.run_container()
     web.check_page()

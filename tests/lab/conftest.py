@@ -176,7 +176,7 @@ def open_chapter(site_file: Path, tmp_path: Path) -> Iterator[Open]:
     def open_one(
         kind: type[Chapter], mode: str, site_file: Path = site_file, *, yes: bool = False, **more: bool
     ) -> Chapter:
-        chapters.append(kind.open(site_file, mode=mode, yes=yes, **more))
+        chapters.append(kind.open(site_file, mode=mode, approve_all=yes, **more))
         return chapters[-1]
 
     with recording(tmp_path):

@@ -146,7 +146,7 @@ def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monke
         } == {2}
         assert home.outcomes(home.run("status", *files, *remote)) == {"north": "ok", "south": "ok"}
         assert set(home.outcomes(home.run("check", *files, *remote)).values()) <= {"ok", "warning"}
-        home.run("backup", *files, "--to", "backups", "--unencrypted", "--only", "apps,znodes", *stored)
+        home.run("backup", *files, "--directory", "backups", "--unencrypted", "--only", "apps,znodes", *stored)
         assert [path.relative_to(tmp_path).parts for path in sorted(tmp_path.glob("*/backups/*"))] == [
             (name, "backups", name) for name in sites
         ]

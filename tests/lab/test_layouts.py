@@ -160,7 +160,7 @@ def unmarked(workstation: Workstation, tmp_path_factory: pytest.TempPathFactory)
 @pytest.fixture(scope="module")
 def backup(workstation: Workstation) -> Path:
     """The record of a backup into `store`."""
-    return workstation.record("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
+    return workstation.record("backup", "backup", "make", "shop.yml", "--directory", "store", "--unencrypted")
 
 
 def test_the_layout_has_tasks_rows_and_images(before: Inventory, inspector: Inspector, lab: Lab) -> None:
@@ -203,7 +203,7 @@ def test_a_backup_has_the_rows_images_and_settings(
     workstation: Workstation, before: Inventory, inspector: Inspector
 ) -> None:
     for part in ("database", "registry", "configuration"):
-        workstation.run("backup", "extract", "store", "--part", part, "--to", part)
+        workstation.run("backup", "extract", "store", "--only", part, "--to", part)
     directory = workstation.directory
     dump = b"".join(file.read_bytes() for file in (directory / "database").rglob("*") if file.is_file())
     assert [row for row in before.rows if row.split()[1].encode() not in dump] == []
@@ -276,9 +276,9 @@ WITH_SYSTEMD = "--hosts", "node1,node2"
 
 @on_debian
 def test_the_backup_has_the_installed_files_and_the_jobs(workstation: Workstation, backup: Path) -> None:
-    workstation.run("backup", "extract", "store", "--part", "software", "--to", "software")
+    workstation.run("backup", "extract", "store", "--only", "software", "--to", "software")
     assert (workstation.directory / "software/installed/mesos-0.28.0-2.0.16.ubuntu1404.tar.gz").exists()
-    workstation.run("backup", "extract", "store", "--part", "configuration", "--to", "jobs")
+    workstation.run("backup", "extract", "store", "--only", "configuration", "--to", "jobs")
     with tarfile.open(workstation.directory / "jobs/node3.tar") as archive:
         assert {"etc/init/marathon.conf", "etc/init.d/zookeeper"} <= set(map(os.path.normpath, archive.getnames()))
 
@@ -343,7 +343,7 @@ DAEMONS = {"zookeeper", "mesos-master", "mesos-slave", "marathon"}
 @pytest.mark.usefixtures("backup")
 @in_containers
 def test_the_backup_has_the_definitions_of_the_containers(workstation: Workstation) -> None:
-    workstation.run("backup", "extract", "store", "--part", "configuration", "--to", "definitions")
+    workstation.run("backup", "extract", "store", "--only", "configuration", "--to", "definitions")
     saved = json.loads((workstation.directory / "definitions/node2.containers.json").read_text())
     assert saved.keys() == DAEMONS
     assert "MESOS_QUORUM=2" in saved["mesos-master"]["container"]["Config"]["Env"]
@@ -393,7 +393,7 @@ def test_whatever_would_stop_a_container_is_refused(
         "docker": ("rollout", unmarked.edited("docker", "docker", settings={"debug": True}), "--chapters", "5"),
         "drain": ("operate", "drain_slaves", "shop.yml", "-p", "hosts=node1"),
         "drill": ("operate", "failover_drill", "shop.yml"),
-        "znodes": ("restore", "shop.yml", "--from", "store", "--only", "znodes"),
+        "znodes": ("restore", "shop.yml", "--directory", "store", "--only", "znodes"),
     }
     for name, words in refusals.items():
         record = unmarked.record(f"refused-{name}", *words, "--mode", "apply", "--yes", statuses=(1,))
@@ -409,7 +409,7 @@ def test_data_and_apps_are_restored(
     node = lab.node("node1")
     ask(node, f"curl -fsS -X DELETE http://{node.address}:8080/v2/apps/shop/worker")
     inspector.execute("DELETE FROM orders")
-    workstation.record("restore", "restore", "shop.yml", "--from", "store", "--mode", "apply", "--yes")
+    workstation.record("restore", "restore", "shop.yml", "--directory", "store", "--mode", "apply", "--yes")
     now = inspector.inventory()
     assert (now.rows, now.images, now.pids) == (before.rows, before.images, before.pids)
     assert len(now.tasks["shop_worker"]) == 3

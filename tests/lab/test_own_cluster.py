@@ -136,7 +136,7 @@ def test_from_check_to_adopt(lab: Lab, ask: Ask, own: Site, ssh_config: Path, tm
         assert steps(rollout(own, "apply"), "changed") == labels
         assert steps(rollout(own, "apply", *of_apps), "changed") == []
 
-        runbook("adopt", "node2", "--ssh-config", ssh_config, "--output", tmp_path / "adopted.yml")
+        runbook("adopt", "node2", "--ssh-config", ssh_config, "--to", tmp_path / "adopted.yml")
         adopted = Site.load(tmp_path / "adopted.yml")
         assert essentials(adopted) == essentials(own)
         timeout = ask(lab.nodes[0], "cat /etc/mesos-master/slave_ping_timeout || :")  # only `rolled_out` sets it

@@ -108,7 +108,7 @@ def test_the_cluster_comes_back_from_one_directory(
             ask(node, f"{NO_PACKAGES} && cp -L /usr/share/java/zookeeper.jar {home}/zookeeper-3.8.0.jar")
         marks.append(("fill", time.monotonic()))
         options = "--recipient", identity.to_public(), "--data", APP, "--notebooks", CHECKOUT / "notebooks"
-        run(runbook, "backup", site.file, "--to", backups, *options, cwd=tmp_path)
+        run(runbook, "backup", site.file, "--directory", backups, *options, cwd=tmp_path)
         marks.append(("backup", time.monotonic()))
         run(runbook, "bundle", "make", backups, "--identity", key, "--to", bundle, "--sign", signer, cwd=tmp_path)
         marks.append(("bundle", time.monotonic()))
@@ -135,7 +135,7 @@ def test_the_cluster_comes_back_from_one_directory(
 
             inside(installed, "rollout", file, "--mode", "apply", "--yes")
             marks.append(("rollout", time.monotonic()))
-            restore = installed, "restore", file, "--from", backups, "--identity", key
+            restore = installed, "restore", file, "--directory", backups, "--identity", key
             inside(*restore)
             inside(installed, "restore", file, "--mode", "apply", "--plan", "last")
             inside(*restore, "--mode", "verify")

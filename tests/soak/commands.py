@@ -31,10 +31,20 @@ def words(command: Command, site: str, record: str) -> list[str]:
         mode = ["--mode", command.mode] * (command.follows == "--retry-failed")
         return ["rollout", command.follows, record, *mode, *approvals]
     if command.operation == "backup":
-        return ["backup", "make", site, "--to", STORE, "--recipient", RECIPIENT, "--only", ",".join(command.parts)]
+        return [
+            "backup",
+            "make",
+            site,
+            "--directory",
+            STORE,
+            "--recipient",
+            RECIPIENT,
+            "--only",
+            ",".join(command.parts),
+        ]
     if command.operation == "restore":
         selection = {
-            "--from": (STORE,),
+            "--directory": (STORE,),
             "--identity": (IDENTITY,),
             "--apps": command.apps,
             "--images": command.images,

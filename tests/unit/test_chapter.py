@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook import chapter, events
+from runbook import chapter, chapters, events
 from runbook.chapters import ZooKeeper
 from runbook.errors import (
     ApplyFailed,
@@ -33,6 +33,7 @@ from runbook.remote.hosts import Hosts
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.locks.lock_files import holder_of
+from runbook.running.run import ChapterRun
 from runbook.site import Site
 from runbook.site.arguments import OperationArguments
 from tests.support.running.notebook_runs import SITE
@@ -282,7 +283,7 @@ def test_chapter_without_a_rollout_leaves_a_closed_record(
     ("options", "message"),
     [
         ({"mode": "aply"}, "mode: 'aply' is not a mode\n  hint: use one of plan, apply, verify"),
-        ({"yes": "no"}, "yes: expected true or false, got 'no'\n  hint: use True or False"),
+        ({"approve_all": "no"}, "approve_all: expected true or false, got 'no'\n  hint: use True or False"),
         ({"approve_all": "no"}, "approve_all: expected true or false, got 'no'"),
         ({"reason": True}, "reason: expected text, got bool"),
         ({"active_checks": 1}, "active_checks: expected true or false, got 1"),
@@ -335,7 +336,7 @@ def test_checks_may_write_in_apply_or_if_allowed(shared: Path, mode: str, active
 
 def test_missing_prerequisite_fails_the_chapter(tmp_path: Path) -> None:
     class NeedsCertificate(Chapter):
-        def _examine(self) -> None:
+        def examine_site(self) -> None:
             raise ApplyFailed("a certificate is missing", "create it")
 
     with pytest.raises(ApplyFailed, match="a certificate is missing"):
@@ -344,11 +345,11 @@ def test_missing_prerequisite_fails_the_chapter(tmp_path: Path) -> None:
     content = recorded(directory)
     assert content["outcome"] == "failed"
     assert content["chapters"][0]["reason"] == "a certificate is missing\n  hint: create it"  # type: ignore[index]
-    assert chapter.Chapter.current is None
+    assert ChapterRun.open_chapter is None
 
 
 def test_hosts_are_connected_once_for_the_record(shared: Path) -> None:
-    opened = Chapter.open(SITE, "apply", yes=True)
+    opened = Chapter.open(SITE, "apply", approve_all=True)
     hosts = opened.hosts("zookeeper")
     assert [host.name for host in hosts] == ["node1"]
     assert hosts.record == shared.name
@@ -392,7 +393,7 @@ def test_held_lock_refuses_apply_and_is_noted_by_other_modes() -> None:
         with pytest.raises(LockHeld, match=r"site practice is running: .* \(process \d+\) .*, record theirs"):
             Chapter.open(SITE, "apply")
         assert not os.listdir("outputs")
-        assert chapter.Chapter.current is None
+        assert ChapterRun.open_chapter is None
         for mode in ("plan", "verify"):
             opened = Chapter.open(SITE, mode)
             opened.finish()
@@ -495,3 +496,17 @@ def test_chapter_whose_sections_were_not_run_is_skipped(monkeypatch: pytest.Monk
     summary = ZooKeeper.open(SITE, "verify").finish()
     assert summary.outcome is Outcome.SKIPPED
     assert summary.limits()[0].startswith("not run: sections 1.1, 2.2.1, 2.2.2")
+
+
+def test_an_unknown_cell_is_refused_with_the_cells_and_the_upgrade() -> None:
+    with pytest.raises(AttributeError, match=r"(?s)no cell or attribute 'state'.*show_state.*runbook init --upgrade"):
+        chapters.ZooKeeper.read(SITE).state()
+
+
+def test_the_error_of_a_property_is_not_taken_for_an_unknown_cell() -> None:
+    class Broken(chapter.Chapter):
+        number, title = "9", "Broken"
+        size = property(lambda self: self.site.no_such_field)
+
+    with pytest.raises(AttributeError, match="no_such_field"):
+        assert Broken.read(SITE).size

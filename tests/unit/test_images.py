@@ -168,7 +168,7 @@ def test_an_undeclared_name_is_refused_first(tmp_path: Path, monkeypatch: pytest
 def test_the_command_prints_the_missing_sums(tmp_path: Path, content: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     use(monkeypatch, Engine(content))
     site(tmp_path)
-    done = CliRunner().invoke(main, ["images", "save", str(tmp_path / "site.yml"), "--no-pull", "--only", "tiny"])
+    done = CliRunner().invoke(main, ["images", "save", str(tmp_path / "site.yml"), "--no-pull", "--images", "tiny"])
     assert done.exit_code == 0, done.output
     assert done.stdout.splitlines() == [
         f"tiny: {TAG} saved as {tmp_path}/images/tiny.tar: copy its sum into the parameters",

@@ -169,7 +169,7 @@ def test_output_for_a_stalled_reader_is_cut_and_counted(
 
 LINES = 5000
 CELLS = (
-    "import practice\nchapter = practice.Chapter.open(site_file, mode, yes)",
+    "import practice\nchapter = practice.Chapter.open(site_file, mode, approve_all=approve_all)",
     f"for number in range({LINES}): print('line', number, flush=True)",
     "for number in range(10): display({'text/plain': 'x' * 20_000}, raw=True)",
     "print('after it')\nfrom runbook import output\noutput._publisher._unreported = (3, 100)\nchapter.finish()",
@@ -179,7 +179,7 @@ CELLS = (
 def test_a_rollout_keeps_every_line_and_counts_what_is_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(FIXTURES), os.environ.get("PYTHONPATH", "")]))
     monkeypatch.setattr(execution, "LARGEST_OUTPUT", 60_000)
-    parameters = "site_file = 'site.yml'\nmode = 'plan'\nyes = False"
+    parameters = "site_file = 'site.yml'\nmode = 'plan'\napprove_all = False"
     notebook = new_notebook(
         cells=[new_code_cell(parameters, metadata={"tags": ["parameters"]}), *map(new_code_cell, CELLS)],
         metadata={"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}},

@@ -18,6 +18,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.tunnel import Tunnel
+from runbook.running.run import ChapterRun
 from runbook.running.sections import ChapterMisused
 from runbook.site import Site
 
@@ -55,8 +56,8 @@ def site_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]
     monkeypatch.chdir(tmp_path)
     Path("site.yml").write_text(SITE)
     yield
-    if Chapter.current is not None:
-        Chapter.current.close()
+    if ChapterRun.open_chapter is not None:
+        ChapterRun.open_chapter.close()
 
 
 def files() -> dict[Path, bytes]:
@@ -86,7 +87,7 @@ def test_another_open_chapter_notices_nothing_even_of_a_failure() -> None:
     with pytest.raises(OSError, match="no answer"):
         Practice.read("site.yml").show_state(fails=True)
     assert files() == before
-    assert Chapter.current is other
+    assert ChapterRun.open_chapter is other
     events.emit_note("its own")
     assert "its own" in (other.directory / "journal.jsonl").read_text()
     other.finish()

@@ -49,8 +49,6 @@ FATAL = (RecordError, LockHeld, LockUnavailable)
 
 Saver = Callable[[BackupWriter], dict[str, Any]]
 
-note = emit_note  # the released name
-
 
 def applicable(site: Site, selection: BackupSelection) -> list[type[Part]]:
     """Return the parts that a site has, without contacting a host."""

@@ -26,13 +26,11 @@ from runbook.remote.hosts import Hosts
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
 from runbook.store.ledger import LossLedger
-from runbook.store.losses import REPORTED
 from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import ProofResult, proofs_of, refuted
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
 PROVE = "run `runbook backup verify DIR --restore SITE`"
-LOSS_REPORTED = REPORTED  # the released name
 
 
 def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Finding]:

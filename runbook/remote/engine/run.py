@@ -19,7 +19,7 @@ changes, for a rollback (`undo_log.py`). `HostRun` only coordinates these parts:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
@@ -99,12 +99,8 @@ class HostRun:
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
     reading: HostFacts | None = field(default=None, kw_only=True)
     condition: str = field(default="", kw_only=True)
-    # These private names were released as arguments. They are accepted and ignored.
-    _wave: InitVar[object] = None
-    _reconnects: InitVar[object] = None
-    _began: InitVar[object] = None
 
-    def __post_init__(self, *_ignored: object) -> None:
+    def __post_init__(self) -> None:
         self._progress = HostProgress(self.host, self.mode, self.steps, self.vet)
         self._runner = ScriptRunner(self.session, self._progress, self.record, self.seconds)
         self._next_wave = Wave()

@@ -30,7 +30,6 @@ from runbook.rollout.parameter_cells import assignments as assignments
 
 # papermill imports this module whichever engine it uses, and has no other hook.
 provisioner.make_default()
-papermill_hooks.accept_yes()
 papermill_hooks.end_recorded_approvals()
 
 
@@ -62,7 +61,7 @@ class RunbookEngine:
         """
         from runbook.rollout.kernels.execution import NotebookClient, NotebookState
 
-        refuse_unknown(nb, (current_name(nb, name) for name in nb.metadata.papermill.get("parameters", {})))
+        refuse_unknown(nb, nb.metadata.papermill.get("parameters", {}))
         state = NotebookState(
             nb,
             output_path=output_path,
@@ -126,14 +125,6 @@ def parameters_of(nb: NotebookNode) -> frozenset[str]:
     """Return the names of the variables that are assigned in cells tagged `parameters`."""
     nodes = [node for statement in parameter_statements(nb) for node in ast.walk(statement)]
     return frozenset(node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store))
-
-
-def current_name(nb: NotebookNode, name: str) -> str:
-    """Return the name that a parameter has in this notebook: `yes` has become `approve_all`."""
-    present = parameters_of(nb)
-    if name == "yes" and name not in present and "approve_all" in present:
-        return "approve_all"
-    return name
 
 
 def refuse_unknown(nb: NotebookNode, names: Iterable[str]) -> None:

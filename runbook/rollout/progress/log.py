@@ -13,10 +13,7 @@ from runbook._util.wording import chapter_name, clock
 from runbook.records.journal import Entry
 from runbook.rollout.progress.channel import PAUSED
 from runbook.rollout.progress.lines import Describe, InOrder, section_heading, verbose_lines
-from runbook.views.reminder import LONGEST_SILENCE, Reminder
-
-QUIET = SILENT = LONGEST_SILENCE
-"""Released names of the seconds without a line after which a log shows what the run is doing."""
+from runbook.views.reminder import Reminder
 
 
 class PlainProgress:

@@ -57,8 +57,6 @@ class DockerHosts(ChapterWithApps):
 
     APP: ClassVar = CLOCK
     """The 2016 guide's app (5.3)."""
-    OWN_APPS = "5.3 own"
-    DEPLOYS = "5.3"
     TEMPORARY = temporary.CONTAINER
 
     @property
@@ -228,7 +226,7 @@ class DockerHosts(ChapterWithApps):
 
         return self._check_app(f"every container of {self._name} prints the time", probe, deadline=45.0)
 
-    @section(OWN_APPS, TITLE)
+    @section("5.3 own", TITLE)
     def deploy_own_apps(self) -> ApplyResult:
         """Roll out the own apps that need Docker, but no later chapter (`ChapterWithApps.deploy_own_apps`)."""
         return super().deploy_own_apps()

@@ -91,8 +91,6 @@ class MarathonChapter(ChapterWithApps):
     title = "Marathon"
     needs = ("marathon",)
 
-    OWN_APPS = "4.3 own"
-    DEPLOYS = "4.3"
     TEMPORARY = temporary.COMMAND
 
     _pending: frozenset[str] = frozenset()
@@ -294,7 +292,7 @@ class MarathonChapter(ChapterWithApps):
         """4.3 and 5.3: create or change the app in a JSON file, and wait until it runs, as `deploy_app` does."""
         return self._deploy_definition(app_from_file(path))
 
-    @section(OWN_APPS, TITLE)
+    @section("4.3 own", TITLE)
     def deploy_own_apps(self) -> ApplyResult:
         """Roll out the own apps that need no later chapter (`ChapterWithApps.deploy_own_apps`)."""
         return super().deploy_own_apps()

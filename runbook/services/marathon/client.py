@@ -426,10 +426,6 @@ class Marathon(HttpClient):
         members = self._parse_list(self._send("GET", path), "apps")
         return self._parse_change(name, self._send("PUT", path, groups.update_of(members, name, update), force=force))
 
-    def deploy_unchanged(self, name: str) -> AppChange:
-        """Send an update without any field. Its deployment has nothing to do and ends at once."""
-        return self._parse_change(name, self._send("PUT", _build_app_path(name), {}))
-
     def restart(self, name: str, *, force: bool = False) -> AppChange:
         """Replace all tasks of an app, as its upgrade strategy allows."""
         change = self._parse_change(name, self._send("POST", f"{_build_app_path(name)}/restart", force=force))

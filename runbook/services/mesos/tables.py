@@ -39,14 +39,6 @@ SLAVES: Schema = {
     "reserved": "object",  # the part of the total that is reserved, as Mesos' resources by role
 }
 
-TASKS: Schema = {
-    "id": "string",
-    "framework": "string",
-    "framework_id": "string",
-    "slave_id": "string",
-    "state": "string",
-    "live": "boolean",  # has not ended
-}
 
 FRAMEWORKS: Schema = {
     "id": "string",
@@ -118,14 +110,6 @@ def slaves_table(state: ClusterState | State) -> pd.DataFrame:
         columns[f"{name}_used"] = [slave.used_resources.amount(name) for slave in slaves]
         columns[f"{name}_free"] = [amounts.amount(name) for amounts in free]
     return typed_table(SLAVES, columns)
-
-
-def tasks_table(state: ClusterState | State) -> pd.DataFrame:
-    """Return all tasks in the state of the master, including those that have ended."""
-    tasks = ClusterState.of(state).all_tasks
-    columns = {name: [getattr(task, name) for task in tasks] for name in TASKS if name != "live"}
-    columns["live"] = [task.is_live for task in tasks]
-    return typed_table(TASKS, columns)
 
 
 def frameworks_table(state: ClusterState | State) -> pd.DataFrame:

@@ -52,9 +52,6 @@ class MySql(ChapterWithApps):
     needs = ("mesos_slave", "marathon")
     areas = (*with_needs([Area.MYSQL]), Area.APPS)
 
-    OWN_APPS = "6.4 own"
-    DEPLOYS = "6.2"
-
     def examine_site(self) -> None:
         self.site.image(self.site.mysql.image)
 
@@ -163,7 +160,7 @@ class MySql(ChapterWithApps):
             )
         return test.drill.conduct(lambda: test.perform(approved, self.directory.name))
 
-    @section(OWN_APPS, TITLE)
+    @section("6.4 own", TITLE)
     def deploy_own_apps(self) -> ApplyResult:
         """Roll out the own apps that depend on MySQL, but on no later chapter (`ChapterWithApps.deploy_own_apps`)."""
         return super().deploy_own_apps()

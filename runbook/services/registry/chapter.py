@@ -63,9 +63,6 @@ class RegistryChapter(ChapterWithApps):
     needs = ("registry",)
     areas = (Area.HOST, Area.DOCKER, Area.REGISTRY)
 
-    OWN_APPS = "7.5 own"
-    DEPLOYS = "7.3"
-
     _surveyed: tuple[Survey, str] | None = None  # the content last read, and the number of repositories as text
 
     def examine_site(self) -> None:
@@ -278,7 +275,7 @@ class RegistryChapter(ChapterWithApps):
         with Registry.of(self.site) as registry:
             return api.run(DeleteImage(repository, tag), registry, self.mode, self.hosts().approval)
 
-    @section(OWN_APPS, TITLE)
+    @section("7.5 own", TITLE)
     def deploy_own_apps(self) -> ApplyResult:
         """Roll out the own apps whose images are in this registry (`ChapterWithApps.deploy_own_apps`)."""
         return super().deploy_own_apps()

@@ -63,7 +63,7 @@ def test_an_accepted_definition_is_valid_and_does_not_differ_from_what_was_store
 )
 def test_a_refusal_raises_its_error(name: str, error: type[Exception], words: str) -> None:
     with marathon(otherwise=name) as client, pytest.raises(error, match=words):
-        client.deploy_unchanged("/web")
+        client.scale("/web", 1)
 
 
 def test_a_created_app_has_a_deployment_and_no_difference() -> None:
@@ -78,7 +78,7 @@ def test_a_created_app_has_a_deployment_and_no_difference() -> None:
     ("name", "change"),
     [
         ("app-scale", lambda client: client.scale("/web", 2)),
-        ("app-noop", lambda client: client.deploy_unchanged("/web")),
+        ("app-noop", lambda client: client.scale("/web", 1)),
         ("restart", lambda client: client.restart("/web")),
         ("kill-and-scale", lambda client: client.kill_and_scale("/web", ["web.1"])),
         ("app-delete", lambda client: client.delete("/web")),

@@ -58,7 +58,7 @@ ERRORS: dict[int, type[Exception]] = {
 def test_a_refusal_raises_its_error_with_the_reasons(serve: Serve, name: str) -> None:
     exchange = MARATHON.load(name)
     with pytest.raises(ERRORS[exchange["status"]]) as refused:
-        serve(otherwise=name).deploy_unchanged("/web")
+        serve(otherwise=name).scale("/web", 1)
     content = exchange["body"] if isinstance(exchange["body"], dict) else {}
     details = content["details"] if isinstance(content.get("details"), list) else []
     for reason in (content.get("message") or "", *(error for detail in details for error in detail["errors"])):
@@ -102,7 +102,7 @@ def test_a_lock_names_its_deployment(serve: Serve) -> None:
 
 def test_a_lock_without_a_deployment_is_awaited(serve: Serve) -> None:
     client = serve("locked-without-deployment-409", "app-noop", path="/v2/apps/slow")
-    assert client.deploy_unchanged("/slow").deployment == body("app-noop")["deploymentId"]
+    assert client.scale("/slow", 1).deployment == body("app-noop")["deploymentId"]
 
 
 # Changes
@@ -119,7 +119,7 @@ def test_a_created_app_has_a_deployment_and_no_difference(serve: Serve) -> None:
     ("name", "change"),
     [
         ("app-scale", lambda client: client.scale("/web", 2)),
-        ("app-noop", lambda client: client.deploy_unchanged("/web")),
+        ("app-noop", lambda client: client.scale("/web", 1)),
         ("restart-through-standby-with-type", lambda client: client.restart("/web")),
         ("kill-and-scale", lambda client: client.kill_and_scale("/web", ["web.1"])),
         ("app-delete", lambda client: client.delete("/web")),

@@ -20,8 +20,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.daemon.checks import StoredState
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.tables import slaves_table
 from runbook.site import Site
+from tests.support.samples.capacity import capacity_of
 
 Json = dict[str, Any]
 
@@ -237,7 +237,7 @@ def test_a_deployment_is_followed_beyond_the_end_of_its_leader(marathons: Marath
                 client,
                 change,
                 deadline=30,
-                slaves=lambda: slaves_table(master.state()),
+                slaves=lambda: capacity_of(master.state()),
                 report=end_leader,
             )
         for host in ("127.0.0.1", "127.0.0.2"):

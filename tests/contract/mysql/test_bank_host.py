@@ -59,7 +59,7 @@ def test_a_restore_that_a_signal_ends_names_what_it_has_replaced(bank: host.Host
 
     def interrupted(number: int, locked: str) -> str:
         waiting = "SELECT 1 FROM information_schema.processlist WHERE state LIKE '%metadata lock'"
-        options = ["--from", "store", "--databases", "shop", "--mode", "apply", "--yes"]
+        options = ["--directory", "store", "--databases", "shop", "--mode", "apply", "--yes"]
         with bank.connect() as client:
             client.begin()
             client.query(f"SELECT * FROM {locked}")
@@ -74,7 +74,7 @@ def test_a_restore_that_a_signal_ends_names_what_it_has_replaced(bank: host.Host
 
     (tmp_path / "notebooks").symlink_to(CHECKOUT / "notebooks")
     sql("CREATE DATABASE shop", "CREATE TABLE shop.t (a INT)", "CREATE VIEW shop.v AS SELECT 1 AS a")
-    start("backup", "make", str(bank.site), "--to", "store", "--unencrypted", "--only", "database").communicate()
+    start("backup", "make", str(bank.site), "--directory", "store", "--unencrypted", "--only", "database").communicate()
     sql("INSERT INTO shop.t VALUES (1)", "ALTER VIEW shop.v AS SELECT 2 AS a")
     sql("CREATE DATABASE runbook_restore_staging_old", "CREATE TABLE runbook_restore_staging_old.t (a INT)")
 

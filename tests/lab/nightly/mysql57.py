@@ -109,7 +109,7 @@ def running(lab: Lab, directory: Path) -> Iterator[Server]:
     _remove(lab, server.site)  # what a killed test has left
     try:
         with recording(directory):
-            chapter = MySql.open(server.site_file, mode="apply", yes=True)
+            chapter = MySql.open(server.site_file, mode="apply", approve_all=True)
             try:
                 chapter.prepare_host()
                 chapter.deploy_app()

@@ -69,7 +69,7 @@ class Workstation:
     def take_over(self, site_file: Path) -> None:
         """Create the working directory with these parameters as `mine.yml`, and add backups as in the guide."""
         site, data = Site.load(site_file), yaml.safe_load(site_file.read_text())
-        self.run(f"runbook init . --host {site.hosts[0].address} --name mine --ssh-config none; mkdir /root/told")
+        self.run(f"runbook init . --hosts {site.hosts[0].address} --name mine --ssh-config none; mkdir /root/told")
         data["ssh"] |= {"key": "~/.ssh/id_ed25519", "known_hosts": "~/.ssh/known_hosts"}
         data["notify"] = "/usr/local/bin/notify"
         self.follow(GUIDE, "Add backups to a parameter file")

@@ -48,12 +48,12 @@ class Driver:
 
     def _back_up(self, visits: tuple[Visit, ...]) -> Saved | None:
         """Return the new backup, if it is complete."""
-        words = ["backup", "make", str(self._host.site), "--to", self._store.name, "--unencrypted"]
+        words = ["backup", "make", str(self._host.site), "--directory", self._store.name, "--unencrypted"]
         run = self._run([*words, "--only", "database"], visits)
         return next((saved for saved in run.made if saved.complete), None)
 
     def _restore(self, source: Saved, restore: Restore) -> Run:
-        words = ["restore", str(self._host.site), "--from", self._store.name, "--backup", source.name]
+        words = ["restore", str(self._host.site), "--directory", self._store.name, "--backup", source.name]
         if restore.tables:
             words += ["--tables", ",".join(f"bank.{table}" for table in restore.tables)]
         else:

@@ -68,7 +68,9 @@ class Operator:
 
     def back_up(self, *options: str) -> Ended:
         key = pyrage.x25519.Identity.from_str((self.directory / "identity.txt").read_text()).to_public()
-        return self._run(["backup", "make", str(self.site_file), "--to", "store", "--recipient", str(key), *options])
+        return self._run(
+            ["backup", "make", str(self.site_file), "--directory", "store", "--recipient", str(key), *options]
+        )
 
     def prune(self, *options: str) -> Ended:
         return self._run(["backup", "prune", "store", *options])
@@ -105,7 +107,7 @@ class Operator:
         return self._run(self._restore("apply", *options), kill)
 
     def _restore(self, mode: str, *options: str) -> list[str]:
-        source = "--from", "store", "--identity", "identity.txt"
+        source = "--directory", "store", "--identity", "identity.txt"
         return ["restore", str(self.site_file), *source, "--mode", mode, *options]
 
     def _run(self, words: list[str], attend: Callable[[subprocess.Popen[bytes], Path], None] | None = None) -> Ended:

@@ -110,9 +110,13 @@ class Shop:
 
     def write_notebook(self, mode: str, *cells: str) -> list[str]:
         """Write the notebook with these cells between `open` and `finish`, and return all its cells."""
-        parameters = f'site_file = "{SITE}"\nmode = "{mode}"\nyes = False'
+        parameters = f'site_file = "{SITE}"\nmode = "{mode}"\napprove_all = False'
         opening = "from runbook import Command\nfrom runbook.own.shop import Shop\n\n"
-        texts = [f"{opening}chapter = Shop.open(site_file, mode=mode, yes=yes)", *cells, "chapter.finish()"]
+        texts = [
+            f"{opening}chapter = Shop.open(site_file, mode=mode, approve_all=approve_all)",
+            *cells,
+            "chapter.finish()",
+        ]
         notebook = new_notebook(
             cells=[new_code_cell(parameters, metadata={"tags": ["parameters"]}), *map(new_code_cell, texts)],
             metadata={"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}},

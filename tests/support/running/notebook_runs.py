@@ -25,7 +25,7 @@ from tests.support.paths import CHECKOUT
 
 FIXTURES = CHECKOUT / "tests" / "unit" / "notebooks"
 SITE = FIXTURES / "site.yml"
-OPEN = "import practice\n\nchapter = practice.Chapter.open(site_file, mode, yes)"
+OPEN = "import practice\n\nchapter = practice.Chapter.open(site_file, mode, approve_all=approve_all)"
 CELLS = {
     "nothing_to_do": ("chapter.nothing_to_do()", "chapter.finish()"),
     "changes": ("chapter.nothing_to_do()", "chapter.change()", "chapter.finish()"),
@@ -48,10 +48,10 @@ CELLS = {
 
 def notebook(name: str) -> NotebookNode:
     """A notebook with the cells of `name`."""
-    parameters, opening = 'site_file = "site.yml"\nmode = "plan"\nyes = False', OPEN
+    parameters, opening = 'site_file = "site.yml"\nmode = "plan"\napprove_all = False', OPEN
     if name == "differs":
         parameters += "\nactive_checks = False"
-        opening = "import practice\n\nchapter = practice.Active.open(site_file, mode, yes, active_checks)"
+        opening = OPEN.replace("Chapter", "Active").replace(")", ", active_checks=active_checks)")
     cells = [new_code_cell(parameters, metadata={"tags": ["parameters"]}), new_code_cell(opening)]
     return new_notebook(
         cells=[new_markdown_cell(f"# {name}"), *cells, *map(new_code_cell, CELLS[name])],

@@ -13,7 +13,7 @@ hosts:
   - {{name: node1, address: 127.0.1.{number}, roles: [docker]}}
 """
 CELLS = (
-    "import ordered_site\n\nchapter = ordered_site.Chapter.open(site_file, mode, yes)",
+    "import ordered_site\n\nchapter = ordered_site.Chapter.open(site_file, mode, approve_all=approve_all)",
     *("chapter.count()", "chapter.obey()", "chapter.end()", "chapter.finish()"),
 )
 
@@ -25,7 +25,7 @@ def working_directory(directory: Path, **sites: str) -> Path:
     (directory / "outputs").mkdir()
     for number, (name, more) in enumerate(sites.items(), 1):
         (directory / "sites" / f"{name}.yml").write_text(PARAMETERS.format(name=name, number=number) + more)
-    parameters = new_code_cell('site_file = ""\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
+    parameters = new_code_cell('site_file = ""\nmode = "plan"\napprove_all = False', metadata={"tags": ["parameters"]})
     kernel = {"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}}
     notebook = new_notebook(cells=[parameters, *map(new_code_cell, CELLS)], metadata=kernel)
     nbformat.write(notebook, directory / "notebooks" / "00_ordered.ipynb")

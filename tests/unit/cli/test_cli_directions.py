@@ -42,14 +42,14 @@ def test_a_host_name_may_begin_with_digits(name: str) -> None:
 
 
 def test_init_refuses_a_user_that_a_shell_would_run() -> None:
-    assert "is not a user name" in run("init new --host 127.0.0.1 --ssh-config none --user '$(id)'")
+    assert "is not a user name" in run("init new --hosts 127.0.0.1 --ssh-config none --user '$(id)'")
 
 
 def test_backup_names_what_is_wrong() -> None:
     assert "No such command or parameter file: 'lst'. The commands are make, list" in run("backup lst b")
-    assert "command line: --recipient" in run(f"backup site.yml --to b --notebooks '{FILES}/notebooks'")
+    assert "command line: --recipient" in run(f"backup site.yml --directory b --notebooks '{FILES}/notebooks'")
     Path("notebooks/operations").mkdir(parents=True)
-    assert "runbook init --upgrade" in run("backup site.yml --to b")
+    assert "runbook init --upgrade" in run("backup site.yml --directory b")
 
 
 def test_no_summary_of_a_command_is_cut() -> None:

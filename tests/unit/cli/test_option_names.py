@@ -1,4 +1,4 @@
-"""One thing has one option name in all commands, and the names of earlier releases keep their meaning."""
+"""Options that take several names."""
 
 from __future__ import annotations
 
@@ -6,24 +6,7 @@ import click
 import pytest
 
 from runbook.cli import main
-from runbook.cli.common import flag_of
 from runbook.cli.restore import restore
-
-RENAMED = [
-    ("adopt h", "--to", "--output"),
-    ("apply s", "--parallel", "--max-concurrency"),
-    ("approve . --gate g", "--hash", "--plan"),
-    ("backup extract . --to d", "--only", "--part"),
-    ("backup make s", "--directory", "--to"),
-    ("fleet backup s", "--directory", "--to"),
-    ("images save s", "--images", "--only"),
-    ("init d", "--hosts", "--host"),
-    ("operate o s", "--parallel", "--max-concurrency"),
-    ("record list", "--hosts", "--host"),
-    ("record show .", "--hosts", "--host"),
-    ("record sign .", "--sign", "--key"),
-    ("restore s", "--directory", "--from"),
-]
 
 
 def parsed(line: str) -> click.Context:
@@ -32,13 +15,6 @@ def parsed(line: str) -> click.Context:
     while isinstance(command, click.Group):
         command = command.get_command(click.Context(command), words.pop(0))
     return command.make_context("runbook", words, resilient_parsing=True)
-
-
-@pytest.mark.parametrize(("line", "name", "released"), RENAMED)
-def test_a_released_name_means_the_same_and_messages_use_the_new_one(line: str, name: str, released: str) -> None:
-    new, old = parsed(f"{line} {name} 7"), parsed(f"{line} {released} 7")
-    assert new.params == old.params != parsed(line).params
-    assert [flag_of(option) for option in old.command.params if released in option.opts] == [name]
 
 
 @pytest.mark.parametrize("names", ["--hosts a,b", "--hosts a --hosts b", "--host a --host b"])

@@ -265,7 +265,7 @@ def test_unsupported_parameters_are_refused_before_a_record_begins(
     site: Path, registry: FakeRegistry, mode: str, yes: bool, message: str
 ) -> None:
     with pytest.raises(ParameterError, match=message):
-        RegistryConsole.open(site, mode=mode, yes=yes)
+        RegistryConsole.open(site, mode=mode, approve_all=yes)
     assert not any((site.parent / "outputs").iterdir())
 
 

@@ -96,7 +96,10 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ("worker tcp://127.0.0.1:9", "has no TLS"),
         ("backup sites", "Missing option '--directory'"),
         ("operate nothing sites", "there is no operation 'nothing'"),
-        (f"backup sites --to b --notebooks {ROOT}/notebooks", "sites/b.yml: recipients: a backup contains secrets"),
+        (
+            f"backup sites --directory b --notebooks {ROOT}/notebooks",
+            "sites/b.yml: recipients: a backup contains secrets",
+        ),
         (f"apply sites --chapters 0-1 --notebooks {ROOT}/notebooks", "b.yml:2: hosts: no host has the role zookeeper"),
     ],
 )

@@ -65,7 +65,7 @@ class Active(Chapter):
     @section("1.9", "An active check")
     def act(self) -> CheckResult:
         outcome = CheckOutcome(True, "read") if self.may_act else CheckOutcome.not_evaluated("nothing was written")
-        return self._check("what is written is read", lambda: outcome)
+        return self.check("what is written is read", lambda: outcome)
 
 
 def emit_step(status: str, summary: str = "", diff: str = "") -> None:

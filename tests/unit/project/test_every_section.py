@@ -11,9 +11,9 @@ import nbformat
 import pytest
 import tenacity
 
-from runbook.chapter import Chapter
 from runbook.errors import ChapterFailed
 from runbook.remote.modes import Mode
+from runbook.running.run import ChapterRun
 from tests.support.frames import list_untyped, run_cell
 
 ROOT = Path(__file__).parents[3]
@@ -53,7 +53,7 @@ def test_only_the_last_cell_raises(site_file: Path, notebook: Path, mode: Mode) 
             assert list_untyped(result.frame) == [], cell.source
         if "parameters" in cell.metadata.get("tags", []):
             names |= {"site_file": str(site_file), "mode": mode.value}
-    chapter = Chapter.current
+    chapter = ChapterRun.open_chapter
     assert chapter is not None
     with pytest.raises(ChapterFailed) as failed:
         exec(cells[-1].source, names)

@@ -11,9 +11,9 @@ import nbformat
 import pytest
 import tenacity
 
-from runbook.chapter import Chapter
 from runbook.chapters import ZooKeeper
 from runbook.rollout.progress.channel import Channel
+from runbook.running.run import ChapterRun
 from tests.support.frames import list_untyped, run_cell
 from tests.support.recorded.cluster.recording import ClusterRecording, load_all
 from tests.support.recorded.cluster.replay import replay
@@ -49,7 +49,7 @@ def test_every_frame_is_typed(
     monkeypatch.setattr(ZooKeeper, "examine_site", lambda _: None)  # it reads files that are not recorded
     site = replay(recording, monkeypatch, tmp_path)
     frames = {source: value.frame for source, value in run_cells(notebook, site.file) if hasattr(value, "frame")}
-    assert Chapter.current is not None
-    Chapter.current.close()
+    assert ChapterRun.open_chapter is not None
+    ChapterRun.open_chapter.close()
     assert any(len(frame) for frame in frames.values())
     assert [f"{source}: {fault}" for source, frame in frames.items() for fault in list_untyped(frame)] == []

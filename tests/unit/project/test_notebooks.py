@@ -50,7 +50,7 @@ def test_parameters_are_explained_and_survive_a_rerun_of_the_opening_cell(path: 
     prose = " ".join(cell.source for cell in cells if cell.cell_type == "markdown")
     parameters, assigned = (set(re.findall(r"^(\w+) = ", source, re.MULTILINE)) for source in code[:2])
     assert not parameters & assigned
-    assert {name for name in parameters if f"`{name}`" not in prose} <= {"site_file", "mode", "yes"}
+    assert {name for name in parameters if f"`{name}`" not in prose} <= {"site_file", "mode"}
 
 
 def test_numbers_in_headings_follow_the_title_and_name_sections() -> None:

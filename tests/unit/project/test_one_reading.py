@@ -9,7 +9,6 @@ from tests.support.lint.scripts_sent import kinds, strings_of_sh
 READS = re.compile(r"/proc/|\brpm -[qV]|\bsystemctl (show|is-active|is-enabled)|\bdocker (info|inspect|ps|images)\b")
 
 EXCEPTIONS = {
-    "_released.mesos": "the released `Machine.probe` is sh text; the product does not run it",
     "operations.backup.data.directory": "the stream of tar watches its own progress",
     "operations.backup.software.archives": "the stream of `docker save` checks that the tag has not moved",
     "operations.backup.software.installed": "the stream of tar lists the files that it packs",

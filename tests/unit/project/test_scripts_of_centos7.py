@@ -62,7 +62,6 @@ def test_every_read_only_script_is_checked() -> None:
 def test_only_the_core_creates_pieces() -> None:
     """So a script belongs to a fact, to a step, to `Hosts.run`, or to those that `collected` lists."""
     assert calls("Piece") == {
-        "_released.queries.probe_pieces",
         "remote.engine.fetching._build_piece",
         "remote.engine.host_note.writing",
         "remote.engine.script_runner.ScriptRunner.send_script",
@@ -80,7 +79,6 @@ NOT_SENT = {
     "\\$(\\w+)": "a regular expression",
     "\\$(?=": "a regular expression",
     "\\$(?:": "a regular expression",
-    "d=\0\nwhile [ ! -d": "the released `Machine.probe`, which only programs of users send",
     "if command -v curl >/dev/null; then curl -fsS": "an exported health check, which runs in the app's container",
     "set -eu\ntrap 'cat": "fills an exported volume, in a container",
     "check() {": "checks an exported volume, in a container",

@@ -82,7 +82,7 @@ def test_schedule_uses_every_option_that_it_should_and_no_unknown_one() -> None:
         *("--resume", "--retry-failed", "--plan", "--approve", "--yes"),
     }
     assert {option for name, option in used if name == "restore"} == {
-        *("--mode", "--from", "--identity", "--apps", "--images", "--databases", "--plan", "--approve", "--yes")
+        *("--mode", "--directory", "--identity", "--apps", "--images", "--databases", "--plan", "--approve", "--yes")
     }
     for name, option in used | {(name, "--no-input") for name in ("rollout", "operate", "restore")}:
         command = main.get_command(None, name)

@@ -57,7 +57,7 @@ def test_a_wheel_knows_its_commit(installed: Path, tmp_path: Path) -> None:
 def test_working_directory_is_laid_out_and_checked(installed: Path, tmp_path: Path) -> None:
     main = "from runbook.cli import main; main()"
     environment = {"PYTHONPATH": str(installed)}
-    created = run(sys.executable, "-c", main, "init", "here", "--host", "192.0.2.1", cwd=tmp_path, **environment)
+    created = run(sys.executable, "-c", main, "init", "here", "--hosts", "192.0.2.1", cwd=tmp_path, **environment)
     assert created.returncode == 0, created.stderr
     notebooks = sorted((ROOT / "notebooks").rglob("*.ipynb"))
     copied = tmp_path / "here" / "notebooks"

@@ -84,7 +84,7 @@ def test_change_of_a_section_that_died_is_counted(tmp_path: Path) -> None:
     closing.close(directory)
     closing.reopen(directory, INPUTS)
     (died,) = record.history_of(directory).chapters
-    assert (died.outcome, died.achieved) == (Outcome.DIED, Outcome.CHANGED)
+    assert (died.outcome, died.achieved_by(())) == (Outcome.DIED, Outcome.CHANGED)
     unchanged = section("1.1", "Write", "ok", step("node1", "file /etc/conf", "ok"))
     write(directory, *chapter("1", "ZooKeeper", Mode.APPLY, "changed", *unchanged))
     history = closing.close(directory)

@@ -141,7 +141,7 @@ def test_signers_decide_whose_signature_counts(outputs: Path, originals: Path, t
     assert (done.exit_code, f"{directory}: intact, unsigned\n" in done.stdout) == (1, True)
     assert f"its key is not in {allowed}" in done.stdout
     for _ in range(2):  # the second time changes nothing
-        assert invoke("sign", directory, "--key", bob).exit_code == 0
+        assert invoke("sign", directory, "--sign", bob).exit_code == 0
         done = invoke(*checked, allowed)
         assert (done.exit_code, done.stdout.count("signed by bob@example.org")) == (0, 1)
     assert [verify(path).verdict for path in record.all_of(outputs)] == ["intact"] * 3
@@ -149,7 +149,7 @@ def test_signers_decide_whose_signature_counts(outputs: Path, originals: Path, t
 
 def test_signature_can_be_added_before_a_later_record(outputs: Path, tmp_path: Path) -> None:
     directory = record.all_of(outputs)[1]
-    assert invoke("sign", directory, "--key", make_key(tmp_path / "bob")).exit_code == 0
+    assert invoke("sign", directory, "--sign", make_key(tmp_path / "bob")).exit_code == 0
     assert [verify(path).verdict for path in record.all_of(outputs)] == ["intact"] * 3
     assert len(verify(directory).signatures) == 2
     for name, message in {VERIFICATION: "signed with other keys", PROVENANCE: "modified after"}.items():

@@ -128,8 +128,8 @@ def test_signature_is_for_the_plan_that_was_read(record: Path, emitted: list[eve
 
     status, refused = approve(record, "--sign", bob)
     assert (status, "--sign needs --hash" in refused) == (1, True)
-    assert [approve(record, "--plan", plan, "--sign", bob)[0] for plan in ("", "0" * 16)] == [2, 1]
-    assert approve(record, "--plan", read[:8], "--sign", bob)[0] == 0
+    assert [approve(record, "--hash", plan, "--sign", bob)[0] for plan in ("", "0" * 16)] == [2, 1]
+    assert approve(record, "--hash", read[:8], "--sign", bob)[0] == 0
     assert approve(record, "--sign", bob)[0] == 1  # one plan waits, but it is not the one that was read
     assert PendingApproval.find(record, GATE).content["plan"] == newer
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from runbook.remote.read_ahead import Reads
 
 from runbook.chapter import Chapter, section
 from runbook.errors import SecretError
@@ -54,7 +53,7 @@ class Reader(Chapter):
 class Expecting(Reader):
     """A chapter of a user, with every kind of read that releases have accepted."""
 
-    def expected_reads(self, host: HostParameters) -> Reads:
+    def expected_reads(self, host: HostParameters) -> Iterable[object]:
         return "cat fact", COMMAND, self.lines(), FileText(self.path("later")), lambda facts: None
 
 
@@ -190,7 +189,7 @@ def test_a_fact_that_was_unknown_is_fetched_again(begin: Begin, monkeypatch: pyt
 def test_an_error_while_reading_ahead_fails_no_section(
     begin: Begin, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def failing(reader: Reader, host: HostParameters) -> Reads:
+    def failing(reader: Reader, host: HostParameters) -> Iterable[object]:
         raise SecretError("the secret of a later section is missing")
 
     monkeypatch.setattr(Expecting, "expected_reads", failing)

@@ -144,7 +144,9 @@ def test_files_that_were_changed_created_and_removed_come_back_and_no_further_ho
     with pytest.raises(ApplyFailed, match="node1: rolled back: service shop runs again") as failure:
         shop.hosts.apply(steps)
     assert (shop.files(), shop.running("node1"), shop.pid("node2")) == (files, "good", other)
-    assert failure.value.result.failed_hosts("service shop") == ["node1"]
+    assert [row.host for row in failure.value.result if (row.step, row.status) == ("service shop", Status.FAILED)] == [
+        "node1"
+    ]
     assert {result.status for result in failure.value.result if result.host == "node2"} == {Status.SKIPPED}
 
 

@@ -48,7 +48,7 @@ class Cluster:
 
     def write(self, *cells: str, number: int = 0) -> None:
         nb = notebook("nothing_to_do")
-        opening = "import gated\n\nchapter = gated.Chapter.open(site_file, mode, yes)"
+        opening = "import gated\n\nchapter = gated.Chapter.open(site_file, mode, approve_all=approve_all)"
         nb.cells[2:] = map(new_code_cell, (opening, *cells, "chapter.finish()"))
         nbformat.write(nb, self.directory / "notebooks" / f"{number:02}_gated.ipynb")
 

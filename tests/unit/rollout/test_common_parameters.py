@@ -11,17 +11,16 @@ import pytest
 import yaml
 from click.testing import CliRunner
 from nbformat.v4 import new_code_cell, new_notebook
-from papermill.iorw import read_yaml_file
 
 from runbook.cli import main
-from runbook.rollout.kernels import papermill_hooks
 from runbook.rollout.notebooks import Notebook
 from tests.support.running.entries import COMMANDS, NOTEBOOK, SITE, shop_in
 
 SHIPPED = sorted((Path(__file__).parents[3] / "notebooks").glob("**/*.ipynb"))
-RELEASED = ("yes = False", "yes=yes")
+BEFORE_0_8 = ("yes = False", "yes=yes")
+NO_REASON = ("approve_all = False", "approve_all=approve_all")
 CURRENT = ('approve_all = False\nreason = ""', "approve_all=approve_all, reason=reason")
-OWN_REASON = ('yes = False\nreason = "mine"', "yes=yes, reason=reason")
+OWN_REASON = ('approve_all = False\nreason = "mine"', "approve_all=approve_all, reason=reason")
 
 
 @pytest.fixture
@@ -56,30 +55,28 @@ def long(*values):
 @pytest.mark.parametrize(
     ("style", "entry", "options", "seen"),
     [
-        (CURRENT, "papermill", ["-y", "yes: true", "-p", "reason", "4711", "--inject-paths"], [True, "4711"]),
-        (CURRENT, "engine", ["-p", "yes", "True", "--inject-paths"], [True, ""]),
+        (CURRENT, "papermill", ["-y", "approve_all: true", "-p", "reason", "4711", "--inject-paths"], [True, "4711"]),
+        (CURRENT, "engine", ["-p", "approve_all", "True", "--inject-paths"], [True, ""]),
         (CURRENT, "runbook", ["--reason", 'a "b"\\\n{c}'], [False, 'a "b"\\\n{c}']),
         long(CURRENT, "runbook", ["--yes"], [True, ""]),
         long(CURRENT, "fleet", ["--reason", "why"], [False, "why"]),
         long(CURRENT, "engine", ["-y", "{approve_all: yes, reason: }"], [True, ""]),
-        long(CURRENT, "papermill", ["-y", "{approve_all: true, yes: false}"], [False, ""]),
-        long(RELEASED, "papermill", ["-y", "yes: true"], [True, ""]),
-        long(RELEASED, "runbook", ["--yes", "--reason", "why"], [True, ""]),
+        long(NO_REASON, "runbook", ["--yes", "--reason", "why"], [True, ""]),
         long(OWN_REASON, "runbook", ["--reason", "why"], [False, "mine"]),
     ],
 )
 def test_parameters_reach_the_chapter(shop, style, entry, options, seen):
     assert run(shop, style, entry, *options) == seen, shop.log.read_text()
-    assert "unknown parameter: yes" not in shop.log.read_text()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("style", "options", "message"),
     [
-        long(CURRENT, ["-p", "yes", "no"], "yes: expected true or false"),
-        long(RELEASED, ["-p", "reason", "why"], "reason: the notebook has no such parameter"),
-        long(RELEASED, ["-p", "approve_all", "True"], "approve_all: the notebook has no such parameter"),
+        (CURRENT, ["-p", "yes", "True"], "yes: the notebook has no such parameter"),
+        (BEFORE_0_8, [], "runbook init --upgrade"),
+        long(CURRENT, ["-p", "approve_all", "no"], "approve_all: expected true or false"),
+        long(NO_REASON, ["-p", "reason", "why"], "reason: the notebook has no such parameter"),
     ],
 )
 def test_a_parameter_without_effect_is_refused(shop, style, options, message):
@@ -98,12 +95,6 @@ def test_listed_parameters_need_no_quotes_in_yaml(path):
     if "site_file" in defaults:
         assert "approve_all=approve_all" in Notebook(path).code
         assert "reason=reason" in Notebook(path).code
-
-
-def test_only_the_name_yes_is_read_differently(tmp_path):
-    papermill_hooks.accept_yes()  # this process may have imported the engine before papermill
-    (tmp_path / "values.yml").write_text("yes: yes\nother: {yes: no}")
-    assert read_yaml_file(str(tmp_path / "values.yml")) == {"yes": True, "other": {True: False}}
 
 
 @pytest.mark.parametrize(

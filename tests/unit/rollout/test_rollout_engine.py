@@ -134,8 +134,8 @@ def test_cell_that_runs_out_of_time_is_the_reason(notebook: nbformat.NotebookNod
 
 
 def test_parameters_are_the_names_in_the_tagged_cell(notebook: nbformat.NotebookNode) -> None:
-    notebook.cells[0].source = "site_file: str = 'a.yml'  # where\nmode = 'plan'\nyes = False"
-    assert parameters_of(notebook) == {"site_file", "mode", "yes"}
+    notebook.cells[0].source = "site_file: str = 'a.yml'  # where\nmode = 'plan'\napprove_all = False"
+    assert parameters_of(notebook) == {"site_file", "mode", "approve_all"}
     message = r"site: the notebook has no such parameter\n  hint: did you mean site_file"
     with pytest.raises(ParameterError, match=message):
         refuse_unknown(notebook, {"site": "b.yml"})

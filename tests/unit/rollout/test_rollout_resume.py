@@ -26,7 +26,9 @@ from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of
 from tests.support.samples import records as sample_records
 
-PARAMETERS = new_code_cell('site_file = "site.yml"\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
+PARAMETERS = new_code_cell(
+    'site_file = "site.yml"\nmode = "plan"\napprove_all = False', metadata={"tags": ["parameters"]}
+)
 CELLS = {
     "01_first": ("Ordered", "chapter.change()", "chapter.obey()", "chapter.finish()"),
     "02_second": ("Second", "chapter.nothing_to_do()", "chapter.finish()"),
@@ -39,7 +41,7 @@ def kernels(tmp_path: Path) -> Iterator[pytest.MonkeyPatch]:
     (tmp_path / "site.yml").write_text(SITE.read_text())
     (tmp_path / "notebooks").mkdir()
     for name, (kind, *calls) in CELLS.items():
-        opening = f"import practice\n\nchapter = practice.{kind}.open(site_file, mode, yes)"
+        opening = f"import practice\n\nchapter = practice.{kind}.open(site_file, mode, approve_all=approve_all)"
         cells = [PARAMETERS, *map(new_code_cell, [opening, *calls])]
         metadata = {"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}}
         nbformat.write(new_notebook(cells=cells, metadata=metadata), tmp_path / "notebooks" / f"{name}.ipynb")

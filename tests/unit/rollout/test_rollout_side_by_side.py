@@ -52,7 +52,7 @@ class Numbered(practice.Chapter):
             while os.path.exists("hold"):
                 time.sleep(0.05)
 
-chapter = Numbered.open(site_file, mode, yes)
+chapter = Numbered.open(site_file, mode, approve_all=approve_all)
 chapter.nothing_to_do()"""
 PROGRAM = """
 import pathlib, signal

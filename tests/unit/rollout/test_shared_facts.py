@@ -60,7 +60,7 @@ class Practice(Chapter):
 
 
 def opened(mode: str) -> Practice:
-    return Practice.open("site.yml", mode, yes=True)
+    return Practice.open("site.yml", mode, approve_all=True)
 
 
 @pytest.fixture(autouse=True)

@@ -11,8 +11,7 @@ import pytest
 from runbook.errors import ParameterError
 from runbook.records import record
 from runbook.remote.modes import Mode
-from runbook.site import Site, read_app, read_apps, rules, yaml_source
-from runbook.site.schema import SiteParameters
+from runbook.site import Site, read_app, read_apps
 
 HOST = "name: demo\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]\n"
 PAYLOADS = Path(__file__).parents[2] / "payloads" / "marathon"
@@ -164,13 +163,6 @@ def test_files_and_parameters_get_the_same_validation(fields: dict[str, Any], ex
     (in_section,) = problems({}, f"apps: {json.dumps({'web': fields})}")
     assert expected in in_file
     assert in_section == f"demo.yml:3: apps.web.{in_file.split(': ', 1)[1]}"
-
-
-def test_the_released_rules_still_find_problems() -> None:
-    file = yaml_source.parse(f"{HOST}apps: {{mysql: {{cpus: many}}}}", Path("demo.yml"))
-    unchecked = SiteParameters.model_validate(file.data)
-    for rule in (rules.app_settings, rules.app_ids_are_unique):
-        assert [field for field, _, _ in rule(unchecked, file)] == ["apps.mysql.cpus", "apps.mysql"]
 
 
 def test_what_has_one_reading_is_converted() -> None:

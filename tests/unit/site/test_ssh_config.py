@@ -194,7 +194,7 @@ ALIASES = "Host Web_1\n HostName 10.0.0.1\nHost web2\n HostName 10.0.0.2\nHost W
 
 def test_init_finds_aliases_and_leaves_the_login_to_the_configuration(config: Path, tmp_path: Path) -> None:
     config.write_text(ALIASES)
-    result = CliRunner().invoke(main, ["init", str(tmp_path / "mine"), "--host", "Web_1", "--host", "10.0.0.2"])
+    result = CliRunner().invoke(main, ["init", str(tmp_path / "mine"), "--hosts", "Web_1", "--hosts", "10.0.0.2"])
     assert result.exit_code == 0, result.output
     hosts = Site.load(tmp_path / "mine" / "parameters" / "mine.yml").hosts
     assert [str(Login.of(host)) for host in hosts] == ["deploy@10.0.0.1:2200", "deploy@10.0.0.2:2200"]

@@ -109,7 +109,7 @@ def test_a_public_key_is_no_secret_for_a_bundle(store: Store) -> None:
 def test_a_site_stands_for_its_own_backups(store: Store) -> None:
     own, other = made(store, 2, database=WHOLE), made(store, 1, site="test-2", database=WHOLE)
     file = site_file(store)
-    for words in (["list"], ["verify"], ["extract", "--part", "database", "--to", store.root.with_name("out")]):
+    for words in (["list"], ["verify"], ["extract", "--only", "database", "--to", store.root.with_name("out")]):
         output = backup(words[0], file, *words[1:]).output
         assert (own.id in output, other.id in output) == (True, False), output
 

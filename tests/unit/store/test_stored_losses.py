@@ -18,7 +18,6 @@ from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.store import Backup, Store
 from runbook.store.ledger import LossLedger, VanishedStore
-from runbook.store.losses import recent_losses
 from runbook.store.proofs import ProofResult, keep_proofs
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import ORDERS, USERS, command, made
@@ -294,12 +293,6 @@ def test_a_restore_is_warned_only_of_what_it_selects(store: Store) -> None:
     good, last = play(store, 9000, 20)
     assert store.passed_over(last, ["database"], {"database": USERS.__eq__}) == []
     assert good.id in store.passed_over(last, ["database"], {"database": ORDERS.__eq__})[0]
-
-
-def test_the_released_function_reports_a_loss_for_a_week(store: Store) -> None:
-    good, last = (backup.manifest for backup in play(store, 9000, 20))
-    assert any(recent_losses([good], last, "database", last.started))
-    assert not any(recent_losses([good], last, "database", last.started + backups.LOSS_REPORTED))
 
 
 def test_a_ledger_of_format_1_is_read(store: Store) -> None:

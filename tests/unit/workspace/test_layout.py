@@ -96,7 +96,7 @@ def test_upgrade_keeps_what_the_user_changed(tmp_path: Path) -> None:
 
 def test_command_prints_what_to_run_next(tmp_path: Path) -> None:
     directory = tmp_path / "My cluster"
-    result = CliRunner().invoke(main, ["init", str(directory), "--host", "192.0.2.11"])
+    result = CliRunner().invoke(main, ["init", str(directory), "--hosts", "192.0.2.11"])
     assert result.exit_code == 0, result.output
     assert result.output.splitlines()[-1] == f"next: cd '{directory}' && runbook check parameters/my-cluster.yml"
     assert CliRunner().invoke(main, ["init", str(directory), "--upgrade"]).exit_code == 0

@@ -176,7 +176,7 @@ def test_a_path_that_systemd_would_misread_is_refused(name: str) -> None:
 
 
 def test_other_uses_of_init_are_refused() -> None:
-    assert "remove --host" in init("--host", "node1").output
+    assert "remove --hosts" in init("--hosts", "node1").output
     assert "not a working directory" in init(directory="told").output
 
 

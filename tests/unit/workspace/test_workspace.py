@@ -22,6 +22,7 @@ from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Journal
 from runbook.remote.modes import Mode
 from runbook.rollout.recording import Recording
+from runbook.running.run import ChapterRun
 from runbook.secrets import register
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.site import Site
@@ -117,11 +118,11 @@ def test_plan_that_found_differences_prepares_only_plans(directory: Path) -> Non
 
 def test_open_chapter_that_holds_the_lock_is_named(directory: Path) -> None:
     held = ZooKeeperPractice.open(SITE, "apply")
-    chapter_module.Chapter.current = None  # as if the next chapter were opened in another kernel
+    ChapterRun.open_chapter = None  # as if the next chapter were opened in another kernel
     with pytest.raises(LockHeld, match=r"^chapter 1 ZooKeeper of site practice is still open in mode apply") as error:
         MasterPractice.open(SITE, "apply")
     assert "run the last cell of its notebook" in (error.value.hint or "")
-    chapter_module.Chapter.current = held
+    ChapterRun.open_chapter = held
     held.close()
 
 
@@ -140,9 +141,9 @@ def test_entries_of_chapters_that_are_open_at_once_are_kept_apart(tmp_path: Path
 
 
 def test_parameters_are_filled_in_and_comments_stay() -> None:
-    source = 'site_file = "parameters/lab.yml"  # é, the cluster\nmode = (\n    "plan"\n)\nyes = False'
+    source = 'site_file = "parameters/lab.yml"  # é, the cluster\nmode = (\n    "plan"\n)\napprove_all = False'
     assert copies.with_values(source, {"site_file": "/a/b.yml", "mode": "apply", "active_checks": True}) == (
-        "site_file = '/a/b.yml'  # é, the cluster\nmode = (\n    'apply'\n)\nyes = False"
+        "site_file = '/a/b.yml'  # é, the cluster\nmode = (\n    'apply'\n)\napprove_all = False"
     )
 
 

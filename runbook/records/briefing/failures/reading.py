@@ -9,12 +9,12 @@ from functools import partial
 from itertools import takewhile
 
 from runbook import outcomes
-from runbook._released import old_blame
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import chapter_name
 from runbook.errors import HINT, RERUN, RUN_AGAIN
 from runbook.findings import DEAD_HOST_ID, Finding, Severity
 from runbook.outcomes import Outcome
+from runbook.records import old_blame
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import NO_END, ChapterHistory, SectionHistory

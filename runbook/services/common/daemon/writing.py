@@ -20,7 +20,7 @@ functions only return edits and steps; none changes a host. A value of None mean
 | differs in another place | overridden from its home or that drop-in; if that is impossible, refused with the place |
 | excludes a flag of the next start | left out if the daemon finds the value by itself; otherwise refused |
 | names another znode | refused as `znodes.py` describes |
-| is missing or differs, and the desired value has a warning of a `later_rule` | refused with that warning |
+| is missing or differs, and the desired value is unwritable (`Site.refusal_to_write`) | refused with that warning |
 
 Sources: stout's `flags.hpp` (the command line overrides the environment; a flag that it has twice is fatal).
 """

@@ -6,8 +6,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from IPython.display import display
-
 from runbook.chapter import Chapter
 from runbook.errors import DeploymentFailed, ServiceError
 from runbook.events import Note, emit_note
@@ -15,15 +13,14 @@ from runbook.records.summary import Summary
 from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.first_pass import FreshFactsNeeded
-from runbook.remote.modes import NOT_SELECTED, Mode, Status
+from runbook.remote.modes import NOT_SELECTED, Mode
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.common.drills import RememberedDrill, why_off
-from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.own_apps import AppRollout
 from runbook.services.marathon.apps.temporary import NoLeftover, TemporaryApp, declare_app, is_temporary
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, app_id
+from runbook.services.marathon.definitions import App
 from runbook.site.app_chapters import own_apps
 from runbook.steps.api import SILENT
 
@@ -33,11 +30,9 @@ TITLE = "Own apps"
 class ChapterWithApps(Chapter):
     """A chapter that rolls out its share of the site's apps (`runbook.site.app_chapters`).
 
-    A subclass declares `deploy_own_apps` as its section `OWN_APPS`. `DEPLOYS` is its section that starts a workload.
+    A subclass declares `deploy_own_apps` as a section.
     """
 
-    OWN_APPS: ClassVar[str]
-    DEPLOYS: ClassVar[str]
     TEMPORARY: ClassVar[str | None] = None
     """The id of the chapter's temporary app, if it has one."""
 
@@ -60,35 +55,14 @@ class ChapterWithApps(Chapter):
         return replace(result, results=(*removed, *result))
 
     def finish(self) -> Summary:
-        """End the chapter like `Chapter.finish`, after `deploy_own_apps` if the notebook has no cell for them.
-
-        Notebooks of earlier releases lack that cell. Outside a rollout, `finish` deploys nothing: in apply mode it
-        records the apps as skipped. An operation or another chapter that opens this one leaves the apps alone.
-        """
+        """Remove the temporary app, and end the chapter like `Chapter.finish`."""
         self._chapter_run.refuse_closed()
         self._remove_temporary()
-        scope = self._chapter_run.scope
-        called = self._chapter_run.itinerary.called
-        in_rollout = scope.span is not None
-        is_whole = scope.notebook == self.number if in_rollout else self.DEPLOYS in called
-        if is_whole and self.OWN_APPS not in called and self._own_keys:
-            if self.mode is Mode.APPLY and not in_rollout:
-                self._skip_own_apps()
-            elif result := self.deploy_own_apps():
-                display(result)
         return super().finish()
 
     @property
     def _own_keys(self) -> list[str]:
         return [key for key, chapter in own_apps(self.site).items() if chapter == self.number]
-
-    def _skip_own_apps(self) -> None:
-        """Record and print each own app of this chapter as skipped."""
-        reason = "no cell rolls it out: add one that calls deploy_own_apps(), or use `runbook apply`"
-        with self.section(self.OWN_APPS, TITLE):
-            for key in self._own_keys:
-                StepResult(DeployedApp.service, f"app {app_id(key)}", Status.SKIPPED, reason).record()
-                print(f"{app_id(key)}: {reason}")
 
     def _unless_left_out(self, outcome: CheckOutcome, app: Callable[[], App]) -> CheckOutcome:
         """Return `outcome`; a failure under `--hosts` becomes `not evaluated` if Marathon's app is missing or

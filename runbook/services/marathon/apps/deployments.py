@@ -30,10 +30,10 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.secrets import mask, names_of_secrets, references
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.apps.data import AppTransition, fingerprint, guarded
 from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock, slaves_of
-from runbook.services.marathon.apps.fit import Slaves
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.replacing import (
     REPLACE,
@@ -578,7 +578,7 @@ def follow(
     *,
     deadline: float = DEADLINE,
     interval: float = INTERVAL,
-    slaves: Callable[[], Slaves] | None = None,
+    slaves: Callable[[], ClusterCapacity] | None = None,
     report: Callable[[Progress], None] = lambda progress: None,
 ) -> Progress:
     """Wait until a deployment has ended and the app has the desired instances; return the last progress.

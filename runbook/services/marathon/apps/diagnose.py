@@ -17,7 +17,7 @@ from runbook._util.wording import duration, plural
 from runbook.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
-from runbook.services.marathon.apps.fit import Slaves, as_capacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.fit import slaves_of as slaves_of
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.waiting import explain_waiting
@@ -86,7 +86,7 @@ OF_TASKS = (UNHEALTHY, HEALTH_UNKNOWN, NOT_READY, STAGING, QUEUED, OUTDATED, STU
 
 
 def explain_app(
-    marathon: Marathon, name: str, slaves: Callable[[], Slaves] | None = None, *, since: str | None = None
+    marathon: Marathon, name: str, slaves: Callable[[], ClusterCapacity] | None = None, *, since: str | None = None
 ) -> Findings:
     """Ask Marathon and Mesos about an app, and explain why it does not run as it should.
 
@@ -141,7 +141,7 @@ def _are_tasks_replaced(app: MarathonApp, since: str) -> bool:
 
 
 def explain(
-    app: AnyApp, queue: Iterable[Mapping[str, Any]], slaves: Slaves | None = None, *, since: str | None = None
+    app: AnyApp, queue: Iterable[Mapping[str, Any]], slaves: ClusterCapacity | None = None, *, since: str | None = None
 ) -> Findings:
     """Return the findings on why an app does not run as it should, from the given answers alone.
 
@@ -155,7 +155,7 @@ def explain(
     if failure_since(app, seconds(since) or 0.0):
         findings.append(explain_last_failure(app, delay))
     if count and slaves is not None and not delay:
-        findings += explain_waiting(app.id, as_capacity(slaves).place(app), count)
+        findings += explain_waiting(app.id, slaves.place(app), count)
     elif count and not findings:
         findings.append(_add_delay_hint(explain_queued(count, delay), app, delay))
     return _drop_board_commands(app.id, [*findings, *explain_tasks(app)])
@@ -233,7 +233,7 @@ def _describe_health_checks(app: MarathonApp, task: MarathonTask) -> str:
     return f"{', '.join(map(str.strip, checks))} of {task.id}"
 
 
-def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], Slaves]) -> AppLocked:
+def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], ClusterCapacity]) -> AppLocked:
     """Return the error `locked`, extended by what the locking deployments are doing and why they do not end.
 
     If this cannot be determined, return the error unchanged. `slaves` returns Mesos' slaves, like `slaves_of`.

@@ -13,7 +13,6 @@ from functools import cached_property
 from runbook._util.wording import first
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
-from runbook.services.marathon.apps.fit import Slaves, as_capacity
 from runbook.services.marathon.model import AnyApp, MarathonApp
 
 
@@ -36,7 +35,7 @@ class Room:
     `slaves` is called once, when it is first needed.
     """
 
-    def __init__(self, slaves: Callable[[], Slaves]) -> None:
+    def __init__(self, slaves: Callable[[], ClusterCapacity]) -> None:
         self._ask = slaves
 
     def take(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> DeploymentFit:
@@ -69,7 +68,7 @@ class Room:
     def _capacity(self) -> ClusterCapacity | None:
         """The slaves, asked once; None if Mesos does not answer. `take` changes what is in use in them."""
         try:
-            return as_capacity(self._ask())
+            return self._ask()
         except ServiceError:
             return None
 

@@ -74,7 +74,8 @@ class Shop(Chapter):
 INCLUDED = "parameters/measure.json"
 TEXT = "# 20 · Shop\n\nThe shop gets its colour and its size."
 CELLS = {
-    "opening": "from runbook.own.shop import Shop\n\nchapter = Shop.open(site_file, mode=mode, yes=yes, reason=reason)",
+    "opening": "from runbook.own.shop import Shop\n\n"
+    "chapter = Shop.open(site_file, mode=mode, approve_all=approve_all, reason=reason)",
     "colour": "chapter.colour()",
     "size": "chapter.size()",
     "supplier": "chapter.supplier()",
@@ -210,7 +211,7 @@ class Person:
 
     def _build_parameters_cell(self) -> str:
         values = {"site_file": str(self.shop.directory / SITE), "mode": self.inputs.mode, "reason": self.inputs.reason}
-        return "\n".join([*(f"{name} = {value!r}" for name, value in values.items()), "yes = True"])
+        return "\n".join([*(f"{name} = {value!r}" for name, value in values.items()), "approve_all = True"])
 
     def _save_files(self) -> None:
         """Write both files. The values are the commands of apps, because only apps can be in an included file."""

@@ -431,7 +431,7 @@ def command(fleet: Fleet, *options: str) -> Result:
 def test_host_without_a_cluster_is_refused(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: networked(without_docker(), "198.51.100.11"))
     output = fleet.directory / "adopted.yml"
-    result = command(fleet, "--output", str(output))
+    result = command(fleet, "--to", str(output))
     assert (result.exit_code, output.exists()) == (1, False)
     assert "neither ZooKeeper nor Mesos, Marathon or Docker runs there" in result.output
 
@@ -444,5 +444,5 @@ def test_host_that_refuses_the_login_is_named(fleet: Fleet) -> None:
 
 
 def test_existing_file_is_kept(fleet: Fleet) -> None:
-    result = command(fleet, "--output", str(fleet.known_hosts))
+    result = command(fleet, "--to", str(fleet.known_hosts))
     assert (result.exit_code, "the file exists" in result.output) == (1, True)

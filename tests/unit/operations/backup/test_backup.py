@@ -55,7 +55,7 @@ from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.blobs import writing
 from runbook.store.ledger import LossLedger
-from runbook.store.proofs import proofs_of
+from runbook.store.proofs import proofs_of, refuted
 from runbook.store.readers import is_in_use
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import way_back
@@ -156,7 +156,7 @@ def back_up(mode: str = "apply", **given: Any) -> Backup | None:
 
 def restore(mode: str = "apply", yes: bool = True, **given: Any) -> None:
     """Run the restore without the cell that checks the backup."""
-    chapter = Restore.open("site.yml", mode, yes, **{"directory": "backups", "identities": "key", **given})
+    chapter = Restore.open("site.yml", mode, approve_all=yes, **{"directory": "backups", "identities": "key", **given})
     chapter.restore()
     chapter.finish()
 
@@ -942,7 +942,9 @@ def test_before_takes_the_newest_backup_that_had_ended(cluster: dict[str, str], 
     running = back_up()
     assert running is not None
     accident = running.manifest.started + (running.manifest.finished - running.manifest.started) / 2
-    chapter = Restore.open("site.yml", "apply", True, directory="backups", identities="key", before=str(accident))
+    chapter = Restore.open(
+        "site.yml", "apply", approve_all=True, directory="backups", identities="key", before=str(accident)
+    )
     chapter.contents()
     chapter.restore()
     chapter.finish()
@@ -1159,10 +1161,10 @@ def test_damage_replaces_an_earlier_proof(cluster: dict[str, str]) -> None:
     damage("apps/text")
     with pytest.raises(ChapterFailed, match="is damaged"):
         prove("plan")
-    assert not store().find().is_refuted
+    assert not refuted(store().find())
     with pytest.raises(ChapterFailed, match="is damaged"):
         prove()
-    assert store().find().is_refuted
+    assert refuted(store().find())
 
 
 def test_the_daily_check_names_the_hosts_that_could_not_be_rebuilt(
@@ -1231,9 +1233,13 @@ def test_the_parameters_are_extracted_with_their_app_files(cluster: dict[str, st
 @pytest.mark.parametrize(
     ("words", "mode", "given"),
     [
-        ("backup site.yml --to backups --unencrypted", "apply", {"unencrypted": True}),
-        ("backup --to backups site.yml --unencrypted --only apps", "apply", {"unencrypted": True, "only": "apps"}),
-        ("restore site.yml --from backups --identity key --apps web", "plan", {"apps": "web"}),
+        ("backup site.yml --directory backups --unencrypted", "apply", {"unencrypted": True}),
+        (
+            "backup --directory backups site.yml --unencrypted --only apps",
+            "apply",
+            {"unencrypted": True, "only": "apps"},
+        ),
+        ("restore site.yml --directory backups --identity key --apps web", "plan", {"apps": "web"}),
         ("backup verify backups --identity key --restore site.yml", "verify", {}),
     ],
 )
@@ -1254,7 +1260,7 @@ def test_short_commands_run_the_operations(
 
 @pytest.mark.parametrize("empty", ["", " ", ","])
 def test_an_empty_selection_does_not_restore_everything(cluster: dict[str, str], empty: str) -> None:
-    result = command("restore", "site.yml", "--from", "backups", "--apps", empty)
+    result = command("restore", "site.yml", "--directory", "backups", "--apps", empty)
     assert (result.exit_code, "--apps is empty" in result.output) == (2, True)
 
 

@@ -38,7 +38,7 @@ def test_last_is_decided_by_the_wanted_parts(store: Store, tmp_path: Path) -> No
         f"skipped the newer backup {partial.id}: software: {DEAD}; whole in it: database",
         f"skipped the newer backup {future.id}: it is dated in the future",
     ]
-    assert future.id in command("extract", store, "--part", "database", "--to", tmp_path / "out").stderr
+    assert future.id in command("extract", store, "--only", "database", "--to", tmp_path / "out").stderr
     assert (tmp_path / "out" / "content").read_text() == "10\n"
 
 
@@ -116,7 +116,7 @@ def test_the_commands_show_health_and_proof_of_each_part(store: Store, name: str
 
 def test_extract_joins_entries_but_writes_nothing_outside(store: Store, tmp_path: Path) -> None:
     made(store, 2, database={"joined": {"../../outside": ["database/content"]}})
-    options = "--part", "database", "--to", tmp_path / "out"
+    options = "--only", "database", "--to", tmp_path / "out"
     assert (command("extract", store, *options).exit_code, list(tmp_path.iterdir())) == (1, [store.root])
     made(store, 1, database={"joined": {"dump.sql": ["database/content"] * 2}})
     assert command("extract", store, *options).exit_code == 0
@@ -255,14 +255,3 @@ def test_a_machine_whose_clock_is_before_all_backups_finds_the_last(store: Store
 def test_verify_names_the_backups_that_are_newer_than_last(store: Store) -> None:
     _, newer = made(store, 40, database=WHOLE), made(store, 1, database=CORRUPT)
     assert f"skipped the newer backup {newer.id}" in command("verify", store, "--backup", "last").stderr
-
-
-def test_the_released_members_name_what_a_backup_missed(store: Store) -> None:
-    with store.writer("test", Recipients()) as writer:
-        writer.add_json("registry/images.json", {})
-        writer.parts["registry"] = {"lacks": {"image web:1": "a blob is lost"}}
-        writer.uncovered.append("node1: package mesos, which is not installed")
-        manifest: Any = writer.finish().manifest
-    with pytest.warns(DeprecationWarning, match="use health"):
-        missed = manifest.missed_images, manifest.missed_software
-    assert missed == ({"image web:1: a blob is lost"}, {"package mesos, which is not installed"})

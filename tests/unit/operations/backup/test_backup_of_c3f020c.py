@@ -63,7 +63,7 @@ def test_it_is_intact(key: str) -> None:
 
 @pytest.mark.parametrize("part", SAMPLES)
 def test_each_part_is_extracted(part: str) -> None:
-    runbook(f"backup extract store --backup {NAME} {KEY} --part {part} --to out")
+    runbook(f"backup extract store --backup {NAME} {KEY} --only {part} --to out")
     file, content = SAMPLES[part]
     assert content in Path("out", file).read_bytes()
 
@@ -102,7 +102,7 @@ def test_only_the_archive_that_rpm_checked_is_reused() -> None:
 
 def test_a_missing_key_is_named_by_its_option() -> None:
     Path("site.yml").write_text(parameters(5))
-    words = ["restore", "site.yml", "--from", "store", "--backup", NAME, "--of-site", "lab"]
+    words = ["restore", "site.yml", "--directory", "store", "--backup", NAME, "--of-site", "lab"]
     result = CliRunner().invoke(main, [*words, "--notebooks", str(Path(__file__).parents[4] / "notebooks")])
     assert (result.exit_code, "command line: --identity: " in result.output) == (2, True), result.output
 

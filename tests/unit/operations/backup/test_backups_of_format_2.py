@@ -53,14 +53,14 @@ def test_all_eight_parts_are_whole() -> None:
 
 @pytest.mark.parametrize("part", SAMPLES)
 def test_each_part_is_extracted(part: str) -> None:
-    runbook(f"backup extract {CHOSEN} --part {part} --to out")
+    runbook(f"backup extract {CHOSEN} --only {part} --to out")
     file, content = SAMPLES[part]
     assert content in Path("out", file).read_bytes()
 
 
 @pytest.mark.parametrize("copy", ["d0948813"], indirect=True)
 def test_the_definition_of_a_container_is_extracted() -> None:
-    runbook(f"backup extract {CHOSEN} --part configuration --to out")
+    runbook(f"backup extract {CHOSEN} --only configuration --to out")
     container = json.loads(Path("out/node3.containers.json").read_text())["marathon"]["container"]
     assert (container["Name"], container["HostConfig"]["RestartPolicy"]["Name"]) == ("/marathon", "always")
     assert "MARATHON_HTTP_PORT=8080" in container["Config"]["Env"]

@@ -63,16 +63,14 @@ def plan_as(kind: type[MarathonService], pending: frozenset[str] = NOTHING) -> s
     return change.diff if change else ""
 
 
-@pytest.mark.parametrize("hook", ["_stale", "_find_unloaded_updates"])
-def test_a_subclass_adds_an_update_by_either_name(hook: str) -> None:
+def test_a_subclass_adds_an_update() -> None:
     def find(self: Any, host: HostFacts, pending: frozenset[str]) -> list[str]:
-        return [*getattr(super(kind, self), hook)(host, pending), "a plugin"]
+        return [*super(kind, self)._find_unloaded_updates(host, pending), "a plugin"]
 
-    kind: Any = type("Own", (MarathonService,), {hook: find})
+    kind: Any = type("Own", (MarathonService,), {"_find_unloaded_updates": find})
     assert f"older than {CONF}/zk, a plugin" in plan_as(kind, frozenset({f"{CONF}/zk"}))
 
 
-@pytest.mark.parametrize("hook", ["_runs_differently", "_compare_process"])
-def test_a_subclass_adds_a_difference_by_either_name(hook: str) -> None:
-    kind = type("Own", (MarathonService,), {hook: lambda *_: {"heap": ("1g", "2g")}})
+def test_a_subclass_adds_a_difference() -> None:
+    kind = type("Own", (MarathonService,), {"_compare_process": lambda *_: {"heap": ("1g", "2g")}})
     assert "heap: 2g" in plan_as(kind)

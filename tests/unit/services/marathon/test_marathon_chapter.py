@@ -44,7 +44,7 @@ class Opener:
     def __call__(self, mode: str, more: str = "", yes: bool = False) -> MarathonChapter:
         file = self.directory / "site.yml"
         file.write_text(parameters(self.port) + DRILLS + more)
-        self.chapter = MarathonChapter.open(file, mode, yes)
+        self.chapter = MarathonChapter.open(file, mode, approve_all=yes)
         return self.chapter
 
     def recorded(self, kind: str) -> list[Json]:

@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-import pandas as pd
 import pytest
 
 from runbook.causes import Area, logged
 from runbook.causes.catalogue import causes_of
 from runbook.errors import AppLocked, NoLeader, ServiceError
 from runbook.findings import Finding
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.diagnose import explain, explain_lock
-from runbook.services.marathon.apps.fit import fit_table, host_ports
+from runbook.services.marathon.apps.fit import host_ports
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.tables import slaves_table
+from runbook.services.marathon.model import MarathonTask
 from tests.support.logged_ids import logged_ids
+from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, in_11, task
 
 Json = dict[str, Any]
@@ -75,10 +76,10 @@ def test_repeated_acknowledgements_are_a_failure_from_the_third_on() -> None:
 # an app that does not run as it should
 
 
-def slaves(**hosts: Json) -> pd.DataFrame:
-    """Return the table of slaves with 2 CPUs, 1024 MB and ports 8401-8410 each, and what is `used` of that."""
+def slaves(**hosts: Json) -> ClusterCapacity:
+    """Return slaves with 2 CPUs, 1024 MB and ports 8401-8410 each, and what is `used` of that."""
     total = {"cpus": 2.0, "mem": 1024.0, "disk": 1000.0, "ports": "[8401-8410]"}
-    return slaves_table(
+    return capacity_of(
         {
             "slaves": [
                 {
@@ -171,29 +172,26 @@ def test_waiting_tasks_are_explained_by_the_slaves() -> None:
 # which slave has room
 
 
-def lacks(app: Json, table: pd.DataFrame, tasks: Iterable[Json] = ()) -> list[str]:
-    return list(fit_table(app, table, tasks)["lacks"])
+def lacks(app: Json, table: ClusterCapacity, tasks: Iterable[Json] = ()) -> list[str]:
+    return ["; ".join(map(str, fit.lacks)) for fit in table.place(app, map(MarathonTask.of, tasks)).slaves]
 
 
 def test_each_slave_without_room_is_listed_with_what_it_lacks() -> None:
-    table = fit_table(
-        HELLO,
-        slaves(
-            node1={"used": {"cpus": 0.6}},
-            node2={"used": {"mem": 900}},
-            node3={"active": False},
-            node4={"used": {"ports": "[8401-8410]"}},
-        ),
+    table = slaves(
+        node1={"used": {"cpus": 0.6}},
+        node2={"used": {"mem": 900}},
+        node3={"active": False},
+        node4={"used": {"ports": "[8401-8410]"}},
     )
-    assert list(table["fits"]) == [True, False, False, False]
-    assert list(table["lacks"]) == [
+    fits = table.place(HELLO).slaves
+    assert [fit.fits for fit in fits] == [True, False, False, False]
+    assert lacks(HELLO, table) == [
         "",
         "mem: 256 needed, 124 of 1024 free",
         "it is not active",
         "ports: 1 needed, 0 free",
     ]
-    assert (table.loc[0, "cpus_free"], table.loc[0, "ports_free"]) == (1.4, 10)
-    assert fit_table(HELLO, slaves()).dtypes.equals(table.dtypes)
+    assert (fits[0].slave.free.amount("cpus"), fits[0].slave.free.amount("ports")) == (1.4, 10)
 
 
 def bridge(*host_ports: int) -> Json:
@@ -276,10 +274,11 @@ def test_a_violated_constraint_is_named(constraint: list[str], tasks: list[Json]
 )
 def test_what_mesos_does_not_show_leaves_the_fit_unknown(more: Json, reason: str) -> None:
     """Mesos' state has `domain` only from 1.5 on; `@zone` is no attribute (Constraints.scala of Marathon 1.6)."""
-    table = fit_table({**HELLO, **more}, slaves(node1={}, node2={"used": {"mem": 900}}))
-    assert list(table["fits"]) == [pd.NA, False]
-    assert list(table["lacks"]) == ["", "mem: 256 needed, 124 of 1024 free"]
-    assert next(iter(table["unknown"])).startswith(reason)
+    app, table = {**HELLO, **more}, slaves(node1={}, node2={"used": {"mem": 900}})
+    unknown, full = table.place(app).slaves
+    assert (unknown.fits, full.fits) == (None, False)
+    assert lacks(app, table) == ["", "mem: 256 needed, 124 of 1024 free"]
+    assert unknown.doubts[0].startswith(reason)
 
 
 # an app that is locked

@@ -5,16 +5,15 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any, cast
 
-import pandas as pd
 import pytest
 
 from runbook.pages.board.readers import reason_to_wait
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.diagnose import explain
-from runbook.services.marathon.apps.fit import as_capacity, fit_table
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonTask
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.tables import slaves_table
+from tests.support.samples.capacity import capacity_of
 
 Json = dict[str, Any]
 ALL = {"cpus": 4.0, "mem": 4096.0, "disk": 1000.0, "ports": "[8401-8599]"}
@@ -28,13 +27,13 @@ def slaves(*fields: Json, role: str | None = None, version: str = "1.8.222") -> 
         {"id": f"S{number}", "hostname": f"node{number}", "active": True, "resources": ALL} | own
         for number, own in enumerate(fields)
     ]
-    table = as_capacity(slaves_table({"slaves": entries, "frameworks": []}))
+    table = capacity_of({"slaves": entries, "frameworks": []})
     marathon = SimpleNamespace(info=lambda: {"version": version, "marathon_config": {"mesos_role": role}})
     return table if role == "" else table.seen_by(cast(Marathon, marathon))
 
 
 def fits(app: Json, table: ClusterCapacity, *tasks: Json) -> list[bool | None]:
-    return [None if pd.isna(fit) else bool(fit) for fit in fit_table(APP | app, table, tasks)["fits"]]
+    return [fit.fits for fit in table.place(APP | app, map(MarathonTask.of, tasks)).slaves]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,6 @@ from typing import Any, NoReturn
 from unittest import mock
 from unittest.mock import patch
 
-import pandas as pd
 import pytest
 import tenacity
 
@@ -39,20 +38,20 @@ from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.left_out import apps_left_out
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps import temporary
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.deployments import DeployedApp
-from runbook.services.marathon.apps.fit import as_capacity
 from runbook.services.marathon.apps.replacing import with_replacement
 from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import body_of, differences, update_of
-from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.chapter import MySql
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
 from tests.support.doubles.drill_notes import keep_notes_in_memory
 from tests.support.doubles.marathon import DRILLS, FakeMarathon, marathon_site, parameters
+from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, task
 
 Json = dict[str, Any]
@@ -67,14 +66,14 @@ def app(*dependencies: str, image: str = "", **fields: Any) -> Json:
 SHOP = {"shop/web": app("/shop/api"), "shop/api": app("../db"), "shop/db": app(), "other": app()}
 
 
-def slaves(*memories: float) -> pd.DataFrame:
+def slaves(*memories: float) -> ClusterCapacity:
     """Return idle slaves with this much memory."""
     resources = ({"cpus": 4.0, "mem": mem, "disk": 100.0, "ports": "[9000-9009]"} for mem in memories)
     listed = [
         {"id": f"S-node{number}", "hostname": f"node{number}", "active": True, "resources": offered}
         for number, offered in enumerate(resources, 1)
     ]
-    return slaves_table({"slaves": listed, "frameworks": []})
+    return capacity_of({"slaves": listed, "frameworks": []})
 
 
 class Cluster:
@@ -90,7 +89,7 @@ class Cluster:
         text = parameters(self.port).replace(", docker", f", docker{self.roles}") + DRILLS
         self.file.write_text(text + ("" if apps is None else f"apps: {json.dumps(apps)}\n") + more)
         self.fake.asked.clear()
-        self.chapter = kind.open(self.file, mode, yes)
+        self.chapter = kind.open(self.file, mode, approve_all=yes)
         return self.chapter
 
     def has(self, apps: Json) -> None:
@@ -133,7 +132,7 @@ def in_rollout(monkeypatch: pytest.MonkeyPatch, notebook: str) -> None:
 def test_the_temporary_container_is_kept_on_docker_by_the_names_of_slaves(monkeypatch: pytest.MonkeyPatch) -> None:
     text = parameters(5).replace("hosts: [", "hosts: [{name: node2, address: 127.0.0.2, roles: [mesos_slave]}, ")
     site = Site.parse(text.replace("slave: {", "slave: {containerizers: mesos, "), Path("site.yml"))
-    monkeypatch.setattr(temporary, "slaves_of", lambda site: as_capacity(slaves(100, 100)))
+    monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(100, 100))
     monkeypatch.setattr(temporary, "host_names", lambda site: {"node1": "node1", "node2": "node2", **site.names})
     assert temporary.clock(site, "x:1")["constraints"] == [["hostname", "LIKE", r"127\.0\.0\.1|node1"]]
 
@@ -458,25 +457,7 @@ def test_a_secret_outside_env_is_compared_and_never_shown(field: str, monkeypatc
     assert "own-value" not in f"{difference} {difference.diff}"
 
 
-# notebooks without the cell, and partial runs
-
-
-def test_verify_covers_the_apps_of_a_notebook_without_their_cell(cluster: Cluster) -> None:
-    chapter = cluster.open("verify", {"web": app()})
-    chapter.deploy_app()
-    with pytest.raises(DriftFound, match="app /web: create"):
-        chapter.finish()
-
-
-def test_only_a_rollout_deploys_apps_without_their_cell(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    chapter = cluster.open("apply", {"web": app()})
-    chapter.deploy_app()
-    with pytest.raises(ChapterFailed, match=r"incomplete\n.*no cell rolls it out"):
-        chapter.finish()
-    assert (cluster.statuses, cluster.fake.apps) == ({"/web": "skipped"}, {})
-    in_rollout(monkeypatch, "4")
-    cluster.open("apply", {"web": app()}).finish()
-    assert cluster.statuses == {"/web": "changed"}
+# partial runs
 
 
 @pytest.mark.parametrize("notebook", ["remove_web", "9"])

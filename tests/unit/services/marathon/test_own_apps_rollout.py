@@ -12,7 +12,10 @@ from runbook.cli import main
 from tests.support.doubles.marathon import marathon_site, parameters
 from tests.support.running.notebook_runs import Rollout, kernel_environment, notebook
 
-OPEN = "from runbook.chapters import MarathonChapter\n\nchapter = MarathonChapter.open(site_file, mode, yes)"
+OPEN = (
+    "from runbook.chapters import MarathonChapter\n\n"
+    "chapter = MarathonChapter.open(site_file, mode, approve_all=approve_all)"
+)
 
 
 def test_only_the_notebook_of_the_chapter_covers_its_apps(tmp_path: Path) -> None:

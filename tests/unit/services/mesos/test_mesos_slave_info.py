@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from runbook._released.mesos import ReleasedMachine
 from runbook.services.mesos.slave.info import Machine, SlaveInfo, incompatibilities
 from runbook.site.ports import PortRanges
 from tests.support.hosts.local import LocalHost
@@ -133,13 +131,8 @@ def test_a_log_without_refusals_has_none() -> None:
     assert SlaveInfo.of_log(text("three-masters/slave-reregister-after-removal.log")) is None
 
 
-def test_the_size_of_this_machine_is_read_as_by_the_released_probe(host: LocalHost, tmp_path: Path) -> None:
-    script = ReleasedMachine.probe(f"{tmp_path}/not/made/yet")
-    output = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
+def test_the_size_of_this_machine_is_read(host: LocalHost, tmp_path: Path) -> None:
     machine = Machine.read(host.facts(), f"{tmp_path}/not/made/yet")
-    assert vars(machine) == vars(ReleasedMachine.parse(output))
     assert machine.cpus >= 1
     assert machine.memory > 1 << 20
     assert machine.disk > 1 << 20
-    with pytest.raises(ValueError, match="values"):
-        ReleasedMachine.parse("2\n")

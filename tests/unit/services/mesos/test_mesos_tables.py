@@ -6,18 +6,17 @@ import pandas as pd
 import pytest
 
 from runbook.services.common.typed_table import Schema
+from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import (
     FRAMEWORKS,
     KEY_METRICS,
     METRICS,
     RESOURCES,
     SLAVES,
-    TASKS,
     frameworks_table,
     metrics_table,
     resources_table,
     slaves_table,
-    tasks_table,
 )
 from runbook.site.ports import PortRanges
 from tests.support.recorded.mesos import payload
@@ -34,12 +33,11 @@ S0, S1 = (f"03027f2a-2478-484b-971f-9994934aaeb6-S{number}" for number in (0, 1)
     ("full", "empty", "schema"),
     [
         (slaves_table(LEADER), slaves_table(EMPTY), SLAVES),
-        (tasks_table(LEADER), tasks_table(EMPTY), TASKS),
         (frameworks_table(AFTER_FAILOVER), frameworks_table(EMPTY), FRAMEWORKS),
         (resources_table(LEADER), resources_table(EMPTY), RESOURCES),
         (metrics_table(LEADER_METRICS), metrics_table({}), METRICS),
     ],
-    ids=["slaves", "tasks", "frameworks", "resources", "metrics"],
+    ids=["slaves", "frameworks", "resources", "metrics"],
 )
 def test_empty_and_full_tables_have_the_same_types(full: pd.DataFrame, empty: pd.DataFrame, schema: Schema) -> None:
     for table in (full, empty):
@@ -82,20 +80,21 @@ def test_slaves_that_returned_or_have_attributes_or_no_ports() -> None:
 
 
 def test_tasks_are_live_until_their_last_state() -> None:
-    table = tasks_table(LEADER).set_index("id")
-    assert list(table.query("live").index) == ["sleeper", "fixedmaster"]
-    assert list(table["state"]) == ["TASK_RUNNING", "TASK_RUNNING", "TASK_FAILED", "TASK_FAILED", "TASK_FINISHED"]
+    cluster = ClusterState.of(LEADER)
+    assert [task.id for task in cluster.live_tasks] == ["sleeper", "fixedmaster"]
+    states = [task.state for task in cluster.all_tasks]
+    assert states == ["TASK_RUNNING", "TASK_RUNNING", "TASK_FAILED", "TASK_FAILED", "TASK_FINISHED"]
     # a killed task stays in 'tasks' until its framework acknowledges the state
     assert ONE_NODE["frameworks"][0]["tasks"][1]["state"] == "TASK_KILLED"
-    assert tasks_table(ONE_NODE)["live"].sum() == 1
+    assert len(ClusterState.of(ONE_NODE).live_tasks) == 1
 
 
 def test_orphans_belong_to_an_unregistered_framework() -> None:
-    tasks = tasks_table(AFTER_FAILOVER).set_index("id")
-    assert pd.isna(tasks.loc["fixedmaster", "framework"])
-    assert pd.notna(tasks.loc["sleeper", "framework"])
+    tasks = {task.id: task for task in ClusterState.of(AFTER_FAILOVER).all_tasks}
+    assert not tasks["fixedmaster"].framework
+    assert tasks["sleeper"].framework
     frameworks = frameworks_table(AFTER_FAILOVER).set_index("status")
-    assert frameworks.loc["unregistered", "id"] == tasks.loc["fixedmaster", "framework_id"]
+    assert frameworks.loc["unregistered", "id"] == tasks["fixedmaster"].framework_id
     assert frameworks.loc["unregistered", "tasks"] == 1
     assert slaves_table(AFTER_FAILOVER)["tasks"].sum() == 2
 
@@ -113,19 +112,19 @@ def test_later_versions_list_the_tasks_of_lost_slaves_separately() -> None:
     away = framework["tasks"][0] | {"id": "away", "state": "TASK_UNREACHABLE"}
     state = ONE_NODE | {"frameworks": [framework | {"unreachable_tasks": [away]}]}
     del state["orphan_tasks"], state["unregistered_frameworks"]
-    assert "away" in list(tasks_table(state).query("live")["id"])
+    assert "away" in [task.id for task in ClusterState.of(state).live_tasks]
 
 
 def test_a_recorded_cluster_with_docker_tasks() -> None:
     state = payload("nine-chapters/leader_state.json")
-    tasks = tasks_table(state)
-    assert tasks["live"].sum() == 8
-    assert not tasks[~tasks["slave_id"].isin([slave["id"] for slave in state["slaves"]])]["live"].any()
+    live = ClusterState.of(state).live_tasks
+    assert len(live) == 8
+    assert {task.slave_id for task in live} <= {slave["id"] for slave in state["slaves"]}
     slaves = slaves_table(state).set_index("host")
     assert slaves["tasks"].to_dict() == {"198.51.100.11": 3, "198.51.100.12": 3, "198.51.100.13": 2}
     assert frameworks_table(state).query("status == 'active'")["name"].tolist() == ["marathon"]
     standby = payload("nine-chapters/standby_state.json")
-    assert len(slaves_table(standby)) == len(tasks_table(standby)) == len(frameworks_table(standby)) == 0
+    assert len(slaves_table(standby)) == len(ClusterState.of(standby).all_tasks) == len(frameworks_table(standby)) == 0
 
 
 # the cluster

@@ -11,8 +11,6 @@ import pytest
 
 from runbook.errors import EndpointUnreachable, HostUnreachable
 from runbook.findings import Severity
-from runbook.services.marathon.apps.fit import as_capacity
-from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.host import DataHost, MySqlContainer
 from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import Prerequisites
@@ -20,6 +18,7 @@ from runbook.services.mysql.steps import mysql_app
 from runbook.services.versions.table import Component
 from runbook.site import MySqlParameters, Site
 from tests.support.recorded.mesos import payload
+from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import in_11, task
 from tests.support.samples.mysql_site import CONTAINER, site
 
@@ -42,7 +41,7 @@ def slaves(**resources: Any) -> Any:
     slave["hostname"] = ADDRESS
     slave["resources"] = {"cpus": 2, "mem": 4096, "disk": 9999, "ports": "[8401-8599, 8601-9100]", **resources}
     slave["used_resources"] = {"cpus": 0, "mem": 0, "disk": 0}
-    return slaves_table(changed)
+    return capacity_of(changed)
 
 
 def with_mysql(**fields: Any) -> Site:
@@ -53,7 +52,7 @@ def with_mysql(**fields: Any) -> Site:
 def before(**fields: Any) -> Prerequisites:
     """The cluster before the first deployment, with every prerequisite met."""
     table = fields.pop("slaves", slaves())
-    return replace(Prerequisites(SITE, EMPTY, None if table is None else as_capacity(table), FLAGS, ()), **fields)
+    return replace(Prerequisites(SITE, EMPTY, None if table is None else table, FLAGS, ()), **fields)
 
 
 def deployed(**fields: Any) -> Prerequisites:

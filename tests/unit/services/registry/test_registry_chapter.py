@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from runbook.chapter import Chapter
 from runbook.errors import ChapterFailed, CheckFailed, EndpointUnreachable, GateRefused, ParameterError
 from runbook.remote.modes import Status
+from runbook.running.run import ChapterRun
 from runbook.services.registry import Registry, chapter
 from runbook.services.registry.chapter import RegistryChapter
 from tests.support.doubles.registry import FakeRegistry
@@ -47,7 +47,7 @@ def test_an_invalid_certificate_is_refused_when_the_chapter_is_opened(parameters
     parameters.write_text(text(TLS))
     with pytest.raises(ParameterError, match=r"is valid for 198\.51\.100\.99"):
         RegistryChapter.open(parameters)
-    assert Chapter.current is None
+    assert ChapterRun.open_chapter is None
     write(parameters.parent, *authority.sign("198.51.100.11"), authority.pem)
     assert RegistryChapter.open(parameters)._ca == authority.pem
 
@@ -69,7 +69,7 @@ def test_a_tag_is_deleted_after_approval(parameters: Path, registry: FakeRegistr
     with pytest.raises(GateRefused, match="also deletes same"):
         RegistryChapter.open(parameters, mode="apply").delete_tag("lab/userland", "1")
     assert registry.requests["delete"] == 0
-    (result,) = RegistryChapter.open(parameters, mode="apply", yes=True).delete_tag("lab/userland", "1")
+    (result,) = RegistryChapter.open(parameters, mode="apply", approve_all=True).delete_tag("lab/userland", "1")
     assert (result.step, result.status) == ("delete lab/userland:1", Status.CHANGED)
     assert registry.tags("lab/userland") == []
 
@@ -104,7 +104,7 @@ def test_the_tables_show_the_first_repositories(
 
 
 def test_the_tables_are_from_one_reading_until_something_changes(parameters: Path, registry: FakeRegistry) -> None:
-    opened = RegistryChapter.open(parameters, mode="apply", yes=True)
+    opened = RegistryChapter.open(parameters, mode="apply", approve_all=True)
     opened.show_repositories(), opened.show_tags(), opened.show_layers()
     assert registry.requests["catalog"] == 1
     opened.show_repositories()  # the cell is run again

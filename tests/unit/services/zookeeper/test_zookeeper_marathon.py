@@ -13,9 +13,8 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status, Verdict
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.services.marathon.apps.fit import as_capacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.daemon.checks import MarathonFramework
-from runbook.services.mesos.tables import slaves_table
 from runbook.services.zookeeper import marathon as zookeeper_marathon
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import (
@@ -32,7 +31,15 @@ from tests.support.models.host import ModelHost, on_models
 from tests.support.recorded.mesos import payload
 from tests.support.recorded.zookeeper import site as zookeeper_site
 from tests.support.running.opening import opener
+from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION
+
+
+def without_free_memory() -> ClusterCapacity:
+    state = payload("nine-chapters/leader_state.json")
+    return capacity_of(
+        {"slaves": [slave | {"used_resources": {"mem": slave["resources"]["mem"]}} for slave in state["slaves"]]}
+    )
 
 
 class Mesos:
@@ -41,8 +48,8 @@ class Mesos:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.outcome = CheckOutcome(True, "F is active at m:5050, with 1 task")
         monkeypatch.setattr(MarathonFramework, "ask", lambda site, with_flags: self)
-        self.slaves = slaves_table(payload("nine-chapters/leader_state.json"))
-        monkeypatch.setattr(zookeeper_marathon, "slaves_of", lambda site: as_capacity(self.slaves))
+        self.slaves = capacity_of(payload("nine-chapters/leader_state.json"))
+        monkeypatch.setattr(zookeeper_marathon, "slaves_of", lambda site: self.slaves)
         monkeypatch.setattr(zookeeper_marathon, "PATIENCE", 0.0)
 
     def registered(self) -> CheckOutcome:
@@ -176,7 +183,7 @@ def test_leader_without_offers_abdicates_only_after_an_approval(mesos: Mesos) ->
 
 
 def test_full_cluster_is_no_reason_to_abdicate(mesos: Mesos) -> None:
-    mesos.slaves["mem_free"] = 0.0
+    mesos.slaves = without_free_memory()
     with running() as (site, _):
         assert "offers were not tested" in canary(site, Mode.APPLY, Approval(), active=True).outcome.text
 
@@ -185,7 +192,7 @@ def test_what_was_not_tried_does_not_hold(mesos: Mesos) -> None:
     with running() as (site, _):
         assert (without_restart(site).name, without_restart(site).holds) == (REGISTERED, True)
         assert canary(site, Mode.VERIFY, Approval(), active=False).name == REGISTERED
-        mesos.slaves["mem_free"] = 0.0
+        mesos.slaves = without_free_memory()
         assert canary(site, Mode.APPLY, Approval(), active=True).verdict is Verdict.NOT_EVALUATED
         mesos.outcome = CheckOutcome(False, "the framework is not connected")
         assert without_restart(site).verdict is Verdict.NOT_EVALUATED

@@ -1,7 +1,4 @@
-"""Derive from the texts of records up to format 7 what later ones have as data: the hosts that a failure blames.
-
-The text rules that 0.7.0 exported are here too.
-"""
+"""Derive from the texts of records up to format 7 what later ones have as data: the hosts that a failure blames."""
 
 from __future__ import annotations
 
@@ -54,19 +51,6 @@ def find_offered_chapter(command: str) -> str | None:
     """Return the chapter that the next command of a finding applies, if any."""
     offer = re.match(r"runbook apply .* --chapters (\S+)", command)
     return offer[1] if offer else None
-
-
-def list_blamed(self: Failure, hosts: Collection[str]) -> set[str]:
-    """`find_blamed` as the method that `Failure` had."""
-    return set(find_blamed(self, hosts))
-
-
-def blames_only_silent_hosts(text: str) -> bool:
-    """Return whether a text, such as the evidence of a check, names a silent host, and lists no problem of another."""
-    from runbook.remote.ssh.silence import _read_all
-
-    names = {name for silence in _read_all() for name in (silence.host, silence.address)}
-    return mentions(text, names) and list_subjects(text) <= names
 
 
 def mentions(text: str, names: Collection[str]) -> bool:

@@ -70,17 +70,17 @@ def test_examples_run(names: dict[str, Any], fleet: Fleet, working_directory: Pa
     site, log = write_site(fleet, working_directory / "site.yml"), fleet["node1"].home / "app.log"
     assert names["drift"](site) == ["node1: set target"]
     with pytest.raises(ApplyFailed, match="the shop is not installed"):
-        names["Shop"].open(site, "apply", yes=True).release()
+        names["Shop"].open(site, "apply", approve_all=True).release()
 
     log.write_text("a line\n")
-    shop = names["Shop"].open(site, "apply", yes=True)
+    shop = names["Shop"].open(site, "apply", approve_all=True)
     assert shop.release().changed
     assert shop.searches().holds
     assert list(shop.earlier().frame["host"]) == ["node1"]
     shop.finish()
     assert (log.read_text(), names["drift"](site)) == ("", [])
 
-    relaunch = names["Relaunch"].open(site, "apply", yes=True, hosts="node1")
+    relaunch = names["Relaunch"].open(site, "apply", approve_all=True, hosts="node1")
     assert list(relaunch.relaunch().frame["summary"]) == ["switch it on"]
     relaunch.finish()
 

@@ -1,11 +1,8 @@
-"""Steps that users wrote when every step read its host by a probe. Their chapters are in remote/test_readings.py."""
+"""Steps of users that read their host by a probe. Their chapters are in test_readings.py."""
 
 from __future__ import annotations
 
-import os
-import time
 from dataclasses import dataclass
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -15,8 +12,6 @@ from runbook.remote.modes import Mode, Status
 from runbook.steps import Command, Directory, File
 from tests.support.hosts.local import ME, MY_GROUP
 from tests.support.hosts.loopback import Fleet
-
-pytestmark = pytest.mark.filterwarnings("ignore:.* is deprecated. use:DeprecationWarning")
 
 
 @dataclass(frozen=True)
@@ -33,19 +28,6 @@ class Greeting(StateStep):
 
     def script(self, change: Change) -> str:
         return f"printf hello > {quote(self.path)}\n"
-
-
-class QueriedGreeting(Greeting):
-    @property
-    def query(self) -> object:
-        return import_module("runbook.remote.queries").Query("""printf 'hello  %s\\n' "$@" """)
-
-    @property
-    def queries(self) -> tuple:
-        return (*super().queries, (self.query, self.path))
-
-    def probe(self) -> str:
-        return f'echo "text=${{{self.query.variable(self.path)}-$(cat {quote(self.path)} 2>/dev/null)}}"\n'
 
 
 @dataclass(frozen=True)
@@ -83,7 +65,6 @@ def hello(path: str, kind: type[File] = File) -> File:
 
 STEPS = {
     "probe": Greeting,
-    "queries": QueriedGreeting,
     "command": lambda path: Command("greeting", f"grep -q hello {path}", f"printf hello > {path}\n"),
     "wraps a file": lambda path: Wrapped(hello(path)),
     "extends a file": lambda path: hello(path, Extended),
@@ -123,21 +104,3 @@ def test_each_step_compares_the_output_of_its_own_probe(fleet: Fleet, tmp_path: 
         steps.append(MarkedDirectory(str(tmp_path / mark), mode="0700", owner=ME, group=MY_GROUP))
     with fleet.hosts(Mode.PLAN) as hosts:
         assert [result.diff for result in hosts.apply(steps)] == ["", "-mark: no\n+mark: yes\n"]
-
-
-def test_a_shipped_step_plans_from_the_output_of_its_probe(fleet: Fleet, tmp_path: Path) -> None:
-    step = hello(str(tmp_path / "greeting"))
-    with fleet.hosts(Mode.PLAN) as hosts:
-        assert step.plan(hosts.run_checked(step.probe())["node1"]).summary == "create"
-
-
-def test_watched_and_newer_find_the_files_that_changed_after_a_start(fleet: Fleet, tmp_path: Path) -> None:
-    released = import_module("runbook.remote.steps")
-    paths = [str(tmp_path / name) for name in ("old", "new", "absent")]
-    for path in paths[:2]:
-        Path(path).touch()
-    os.utime(paths[0], (1, 1))
-    with fleet.hosts(Mode.PLAN) as hosts:
-        state = hosts.run_checked(released.watched(paths))["node1"]
-        assert released.newer("x", state, 0, frozenset(), paths) == [paths[1]]
-        assert released.newer("x", state, time.time() + 60, frozenset(), paths, since_boot=False) == []
