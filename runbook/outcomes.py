@@ -139,10 +139,10 @@ def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
 
 
 def verdict(event: Mapping[str, Any]) -> Verdict:
-    """Return the verdict of a `check` event. Journals of format 1 have `tried` instead of `evaluated`, or neither."""
+    """Return the verdict of a `check` event."""
     if event["holds"]:
         return Verdict.HOLDS
-    return Verdict.FAILS if event.get("evaluated", event.get("tried", True)) else Verdict.NOT_EVALUATED
+    return Verdict.FAILS if event.get("evaluated", True) else Verdict.NOT_EVALUATED
 
 
 def verdict_text(event: Mapping[str, Any]) -> str:

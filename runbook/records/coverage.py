@@ -56,7 +56,7 @@ class Coverage:
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
         if any(chapter.run for chapter in history.chapters):
             coverage = replace(coverage, not_run=reruns.list_not_run(history.last_runs, history.chapters))
-        has_compared_them = history.mode is Mode.VERIFY and history.format >= 9  # or has skipped steps for them
+        has_compared_them = history.mode is Mode.VERIFY and history.traits.verifies_read_only_hosts
         if not has_compared_them and any(is_chapter_number(number) for number in coverage.chapters):
             hosts = history.opened["parameters"].get("hosts", ())
             coverage = replace(coverage, read_only=[host["name"] for host in hosts if host.get("read_only")])

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from runbook import outcomes
-from runbook.records.first_release import reworded
 from runbook.records.history import History, SectionHistory
+from runbook.records.upgrade import match_reworded
 from runbook.site.schema import GATES, HostParameters, SiteParameters
 
 NOISE = re.compile(
@@ -47,12 +47,12 @@ def compare(before: History, after: History) -> dict[str, list[str]]:
     """
     software = {(item.format, item.opened.get("version"), item.opened["commit"]) for item in (before, after)}
     titles = _match_reworded_titles(before, after) if len(software) > 1 else {}
-    worded_alike = (before.format == 1) == (after.format == 1)
+    worded_alike = before.traits.has_current_wording == after.traits.has_current_wording
     first, second = (dict(_list_record_states(history, titles, worded_alike)) for history in (before, after))
     if not worded_alike:
         first, second = (
             (_rename_old_subjects(first, second), second)
-            if before.format == 1
+            if after.traits.has_current_wording
             else (first, _rename_old_subjects(second, first))
         )
     groups = [{subject.group for subject in states} for states in (first, second)]
@@ -94,7 +94,9 @@ def _rename_old_subjects(old: Mapping[Subject, str], new: Mapping[Subject, str])
     for side, states in enumerate((old, new)):
         for subject in (subject for subject in states if subject.group not in ("parameters", VERSIONS)):
             names[subject.group, subject.name.startswith(CHECK)][side].add(subject.name)
-    new_names = {(key[0], name): other for key, sides in names.items() for name, other in reworded(*sides).items()}
+    new_names = {
+        (key[0], name): other for key, sides in names.items() for name, other in match_reworded(*sides).items()
+    }
     return {subject._replace(name=new_names.get(subject[:2], subject.name)): state for subject, state in old.items()}
 
 

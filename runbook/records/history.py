@@ -13,7 +13,7 @@ from typing import Any
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
-from runbook.records import lock_notes, reruns
+from runbook.records import reruns, upgrade
 from runbook.records.journal import Entry
 from runbook.records.machines import Machines
 from runbook.records.planned_changes import count_changes
@@ -25,7 +25,7 @@ __all__ = ["Attempt", "ChapterHistory", "History", "SectionHistory", "expected_g
 
 NO_END = "ended without reporting a result"
 OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")
-"""Fields of the first entry of a journal. Since format 2 the entry also contains `format`."""
+"""Fields of the first entry of a journal. It also contains `format`."""
 INPUTS = ("site_file", "options", "sources")
 """Fields of the first entry of each attempt that name its inputs, since format 3."""
 FURTHER_INPUTS = ("selection", "plan", "retried", "fleet", "route_hashes", "sources_in_effect")
@@ -70,6 +70,10 @@ class ChapterHistory:
     notebook: str = ""
 
     @property
+    def traits(self) -> upgrade.FormatTraits:
+        return upgrade.traits_of(self.format)
+
+    @property
     def run(self) -> str | None:
         """The id of a run that a person has begun, or that shares its record, since format 8; otherwise None."""
         return self.started.get("run")
@@ -103,7 +107,7 @@ class ChapterHistory:
     def counted(self) -> list[SectionHistory]:
         """The sections that make up the chapter: those of its last run, and earlier ones that ended well.
 
-        Since format 4, an earlier one counts only until a later attempt repeats it. Of the cells that a person has run
+        An earlier one counts only until a later attempt repeats it. Of the cells that a person has run
         several times, the last runs count.
         """
         if self.unsettled:
@@ -113,9 +117,9 @@ class ChapterHistory:
             return [section for section in self.sections if id(section) in last or not section.name]
 
         def is_repeated(section: SectionHistory) -> bool:
-            """Return whether a later attempt has run this section again; always False before format 4."""
+            """Return whether a later attempt has run this section again."""
             later = (other for other in self.sections if other.attempt > section.attempt)
-            return self.format >= 4 and any(other.repeats(section) for other in later)
+            return self.traits.replaces_repeated_sections and any(other.repeats(section) for other in later)
 
         return [
             section
@@ -127,10 +131,10 @@ class ChapterHistory:
     def last_section(self) -> SectionHistory | None:
         """The section that the last run began last, if any.
 
-        Since format 6, events between two sections do not count: a chapter takes its files back after a failure.
+        Events between two sections do not count: a chapter takes its files back after a failure.
         """
         sections = [section for section in self.sections if section.attempt == self.attempt]
-        if self.format >= 6:
+        if self.traits.ends_with_last_section:
             sections = [section for section in sections if section.name]
         return sections[-1] if sections else None
 
@@ -231,9 +235,14 @@ class History:
 
     def extend(self, entries: Iterable[Entry]) -> None:
         """Add the entries that follow in the journal."""
-        for entry in entries:
-            self._add_entry(entry)
+        for stored in entries:
+            for entry in upgrade.upgrade_entry(stored, self.format, self.operation):
+                self._add_entry(entry)
         self._settle_outcomes()
+
+    @property
+    def traits(self) -> upgrade.FormatTraits:
+        return upgrade.traits_of(self.format)
 
     @property
     def mode(self) -> Mode:
@@ -292,12 +301,12 @@ class History:
     def outcome(self) -> Outcome:
         """The worst outcome of the chapters; `died` if the rollout was stopped or no chapter was started.
 
-        Since format 8 it is `changed` or worse if any run has changed something.
+        It is `changed` or worse if any run has changed something.
         """
         if self.stopped or not self.chapters or any(chapter.interruption for chapter in self.last_runs):
             return Outcome.DIED
         reached = [chapter.remaining_outcome for chapter in self.last_runs]
-        if self.format >= 8 and any(chapter.has_changed for chapter in self.chapters):
+        if self.traits.settles_reruns and any(chapter.has_changed for chapter in self.chapters):
             reached.append(Outcome.CHANGED)
         return outcomes.worst(reached)
 
@@ -377,7 +386,9 @@ class History:
         """Return the machines that a step concerns. Most steps of a service, such as an app, concern none."""
         if self._machines is None:
             self._machines = Machines.of(self.opened["parameters"])
-        return self._machines.of_step(step) if self.format >= 6 else self._machines.of_earlier_step(step)
+        if self.traits.names_machines:
+            return self._machines.of_step(step)
+        return self._machines.of_earlier_step(step)
 
     def describe_parameters(self, attempt: int) -> str:
         """Return the parameter file of an attempt with its commit, as far as the record has them."""
@@ -393,15 +404,15 @@ class History:
     def counts(self) -> dict[str, int]:
         """The number of steps by status, and the number of checks. `failed` includes steps on unreachable hosts.
 
-        If a section was run again, only its last run counts, plus the changes made by its earlier runs. Since format
-        5, a plan counts each change once, and apart from those that it cannot know (`count_changes`). Since format 8,
-        the checks of each run of a chapter that changed something count too. Since format 9, a change that was rolled
-        back counts as that, and neither it nor its rollback as `changed`.
+        If a section was run again, only its last run counts, plus the changes made by its earlier runs. A plan counts
+        each change once, and apart from those that it cannot know (`count_changes`). The checks of each run of a
+        chapter that changed something count too. A change that was rolled back counts as that, and neither it nor its
+        rollback as `changed`.
         """
         sections: list[SectionHistory] = []
         redone: list[SectionHistory] = []
         for chapter in self.chapters:
-            counted = [] if chapter.superseded and self.format >= 8 else chapter.counted
+            counted = [] if chapter.superseded and self.traits.settles_reruns else chapter.counted
             sections += counted
             if len(counted) < len(chapter.sections):
                 identities = set(map(id, counted))
@@ -409,16 +420,16 @@ class History:
         steps = Counter(Status(step["status"]) for section in sections for step in section.steps)
         steps[Status.CHANGED] += sum(step["status"] == Status.CHANGED for part in redone for step in part.steps)
         checked = [*sections]
-        if self.format >= 8:
+        if self.traits.settles_reruns:
             checked += [part for run in self.chapters if run.superseded and run.has_changed for part in run.counted]
         checks = Counter(outcomes.verdict(check) for section in checked for check in section.checks)
         rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}
         rare["unknown"] = sum(len(section.unknown) for section in sections)
-        if self.format >= 9 and (undone := find_undone(self.sections)):
+        if self.traits.counts_rollbacks and (undone := find_undone(self.sections)):
             rare["rolled_back"] = len({id(step) for step, _ in undone if step["status"] == Status.CHANGED})
             steps[Status.CHANGED] -= rare["rolled_back"] + len(undone)
         differing = {"would_change": steps[Status.WOULD_CHANGE]}
-        if self.format >= 5 and self.mode is Mode.PLAN:
+        if self.traits.marks_uncertain_steps and self.mode is Mode.PLAN:
             planned = count_changes(step for section in sections for step in section.steps)
             differing = {name: count for name, count in planned.items() if count or name == "would_change"}
         return {
@@ -466,7 +477,7 @@ class History:
                 self.opened = {name: entry[name] for name in OPENED}
                 if "version" in entry:  # since 0.2.0
                     self.opened["version"] = entry["version"]
-                self.format = entry.get("format", 1)
+                self.format = entry["format"]
                 self.inputs = {name: entry.get(name) for name in (*INPUTS, *FURTHER_INPUTS)}
                 self._begin_attempt(1, entry)
             case "attempt_started":
@@ -505,7 +516,8 @@ class History:
             case "interrupted":
                 self._find_or_begin_chapter(entry).set_interruption(entry["reason"])
             case "note":
-                lock_notes.add(self.notes, entry["text"])
+                upgrade.remove_outdated_note(self.notes, entry["text"])
+                self.notes.append(entry["text"])
                 self.note_levels[entry["text"]] = entry.get("level", "note")
                 self.earlier_notes.discard(entry["text"])
             case "output_cut":
@@ -528,7 +540,7 @@ class History:
                 chapter.reason, chapter.seconds = entry.get("reason"), entry.get("seconds")
                 chapter.not_run = entry.get("not_run", chapter.not_run)
                 chapter.set_interruption(entry.get("interruption"))
-            case "section_skipped" if entry.get("outside", entry["reason"].startswith("outside")):  # format 3: no flag
+            case "section_skipped" if entry["outside"]:
                 chapter = self._find_or_begin_chapter(entry)
                 chapter.not_run = [*(chapter.not_run or ()), entry["section"]]
             case "section_started":
@@ -541,7 +553,7 @@ class History:
                 section.outcome, section.error = Outcome(entry["outcome"]), entry.get("error")
                 section.seconds = entry["seconds"]
                 section.failure = entry.get("failure", {})
-                section.drift = entry.get("drift", section.error if section.outcome is Outcome.DRIFT else None)
+                section.drift = entry.get("drift")
 
     def _begin_attempt(self, number: int, entry: Entry) -> None:
         """Append an attempt, and store the reason, the parameter source and the choices in its first entry."""
@@ -571,11 +583,11 @@ class History:
         return chapter
 
     def _settle_outcomes(self) -> None:
-        """Set the outcome of unfinished chapters. Since format 8, also settle reruns, notebook names and the mode."""
+        """Set the outcome of unfinished chapters. Also settle reruns, notebook names and the mode."""
         for chapter in self.chapters:
             if not chapter.finished:
                 chapter.conclude()
-        if self.format >= 8:
+        if self.traits.settles_reruns:
             reruns.mark_superseded(self.chapters)
             reruns.name_notebooks(self.chapters)
             self._adopt_settings_of_runs()

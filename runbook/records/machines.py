@@ -35,7 +35,7 @@ class Machines:
         return []
 
     def of_earlier_step(self, step: Entry) -> Sequence[str]:
-        """Return the machines of a step in a record before format 6, where only the label names a drained slave."""
+        """Return the machines of a step in a record without `names_machines`, also those that its label names."""
         return self.of_step(step) or [word for word in step["step"].split() if word in self.roles]
 
     def _list_hosts_with_role(self, role: str) -> list[str]:

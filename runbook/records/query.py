@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from runbook.errors import RecordError, install_hint
-from runbook.records import files, first_release, journal
+from runbook.records import files, journal, upgrade
 
 if TYPE_CHECKING:
     import duckdb
@@ -113,4 +113,4 @@ def _build_table_sql(table: str, columns: Mapping[str, str]) -> str:
 
 def _build_field_sql(name: str) -> str:
     """Return the SQL for a field of an entry, which older records may have under another name."""
-    return f"coalesce({', '.join(f'(entry->>{key!r})' for key in (name, *first_release.FORMER_FIELDS.get(name, ())))})"
+    return f"coalesce({', '.join(f'(entry->>{key!r})' for key in (name, *upgrade.FORMER_FIELDS.get(name, ())))})"

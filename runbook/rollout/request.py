@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypedDict
 
 from runbook._util.paths import upwards
-from runbook.records.choices import choices_of
 from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode
 from runbook.rollout.approvals.approving import NOTHING, Approving
@@ -144,7 +143,7 @@ class RolloutRequest:
         fixed: dict[str, str] = {}
         plan_name = ""
         if self.resumed is not None:
-            fixed |= choices_of(self.resumed.history).get(chapter, {})
+            fixed |= self.resumed.history.choices.get(chapter, {})
             if link := self.resumed.history.inputs["plan"]:
                 plan_name = link["record"]
         if (plan := self.approving.plan) is not None:

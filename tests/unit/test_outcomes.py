@@ -48,7 +48,6 @@ def test_outcome_of_a_check(holds: bool, evaluated: bool, failing: set[Mode]) ->
         ({"holds": True, "evaluated": True}, Verdict.HOLDS),
         ({"holds": False, "evaluated": True}, Verdict.FAILS),
         ({"holds": False, "evaluated": False}, Verdict.NOT_EVALUATED),
-        ({"holds": False, "tried": False}, Verdict.NOT_EVALUATED),  # journals of format 1
         ({"holds": False}, Verdict.FAILS),
     ],
 )

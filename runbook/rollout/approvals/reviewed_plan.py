@@ -16,7 +16,6 @@ from runbook._util.hashing import file_sha256
 from runbook._util.interactive import operator
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.records import record, verification
-from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.records.journal import Entry
 from runbook.records.section_history import expected_gates
@@ -90,12 +89,12 @@ class ReviewedPlan:
     @property
     def choices(self) -> dict[str, dict[str, str]]:
         """What the plan resolved, such as the backup `last`, by the number of the chapter and the choice's name."""
-        return choices_of(self.history)
+        return self.history.choices
 
     @property
     def steps(self) -> list[Entry]:
-        """The plan's `step` events. Before record format 5 they lack the key `uncertain`, which is then True."""
-        default = {"uncertain": True} if self.history.format < 5 else {}
+        """The plan's `step` events. If its format does not mark the `uncertain` ones, all are."""
+        default = {} if self.history.traits.marks_uncertain_steps else {"uncertain": True}
         return [default | step for section in self.history.sections for step in section.steps]
 
     def link(self) -> dict[str, str]:

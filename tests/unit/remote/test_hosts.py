@@ -17,7 +17,6 @@ from runbook._util.concurrency import poll
 from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, AuthenticationRefused, CheckFailed, GateRefused, RecordError
 from runbook.facts.paths import LARGEST
-from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine import script_runner
@@ -525,7 +524,7 @@ def test_an_apply_installs_the_version_that_its_plan_chose(packages: Fleet, with
             hosts.only("node1").apply([Package("rehearsal")])
     finally:
         unsubscribe()
-    planned = choices_of(History.of(entry for entry in entries if entry["event"] != without))
+    planned = History.of(entry for entry in entries if entry["event"] != without).choices
     offer("2.0-1")
     with packages.hosts() as hosts:
         result = replace(hosts, choices=Choices(planned["5"])).only("node1").apply([Package("rehearsal")])

@@ -22,7 +22,7 @@ class Failure:
     varies: whether the texts of the other hosts differ from these, as in a name or an address.
     is_unanswered: it is a step that got no answer. is_dead_host: it is the finding that its hosts do not answer.
     blamed, keeps_hint: as in `CheckOutcome`. keeps_message: the message is shown even if a dead host explains it.
-    is_of_old_format: its record lacks these three, so they are derived from its texts (`old_blame.py`).
+    is_of_old_format: its record lacks these three, so they are derived from its texts (`upgrade.py`).
     """
 
     message: str

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from runbook.errors import MAY_HAVE_CHANGED
-from runbook.records import old_blame
+from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
 from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
@@ -63,7 +63,7 @@ def _find_explanation(failure: Failure, findings: Sequence[Failure], addresses: 
         return None
     for finding in findings:
         if failure.is_of_old_format:
-            old_blame.blame_dead_hosts(failure, set(finding.hosts), addresses)
+            upgrade.blame_dead_hosts(failure, set(finding.hosts), addresses)
         if failure.blamed and failure.blamed.issubset(finding.hosts):
             return finding
     return None

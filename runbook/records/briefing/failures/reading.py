@@ -14,7 +14,7 @@ from runbook._util.wording import chapter_name
 from runbook.errors import HINT, RERUN, RUN_AGAIN
 from runbook.findings import DEAD_HOST_ID, Finding, Severity
 from runbook.outcomes import Outcome
-from runbook.records import old_blame
+from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import NO_END, ChapterHistory, SectionHistory
@@ -91,9 +91,9 @@ def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section
     failures[-1].state += _list_unchanged_hosts(chapter, section, set(record.history.hosts))
     for failure in failures:
         failure.places = [_name_place(chapter, section)]
-        if chapter.format <= old_blame.LAST_FORMAT:
+        if not chapter.traits.names_blamed_hosts:
             failure.is_of_old_format = True
-            failure.blamed = old_blame.find_blamed(failure, record.history.hosts)
+            failure.blamed = upgrade.find_blamed(failure, record.history.hosts)
     findings = _read_diagnosis(record, chapter, section)
     sequels = []
     if not record.verbose and _has_only_earlier_causes(record, chapter, findings):
@@ -212,8 +212,6 @@ def _read_diagnosis(record: ShownRecord, chapter: ChapterHistory, section: Secti
     for row in rows:
         finding = replace(Finding.from_row(row), involves=tuple(row.get("involves", ())))
         offered = row.get("offered_chapter")
-        if chapter.format <= old_blame.LAST_FORMAT:
-            offered = old_blame.find_offered_chapter(finding.command)
         if section.mode is Mode.APPLY and offered == chapter.number:  # the briefing's last lines tell the way on
             finding = replace(finding, command="")
         findings.append(finding)
