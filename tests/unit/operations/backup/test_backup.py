@@ -874,8 +874,11 @@ def reviewed(monkeypatch: pytest.MonkeyPatch, run: Callable[[], None], without: 
     earlier = set(record.all_of(Path("outputs")))
     run()
     (directory,) = set(record.all_of(Path("outputs"))) - earlier
-    history = History.of(entry for entry in journal.read(directory / journal.NAME) if entry["event"] != without)
-    history.inputs["options"] = {"operation": history.chapters[0].number}
+    opening, *entries = (entry for entry in journal.read(directory / journal.NAME) if entry["event"] != without)
+    opening["options"] = {"operation": "restore"}
+    if without:
+        opening["format"] = 4  # the last one that may lack `chosen`
+    history = History.of([opening, *entries])
     request = RolloutRequest(Path(), approving=Approving(plan=ReviewedPlan(directory, history, ())))
     supervisor = SimpleNamespace(choices=request.choices, terms=lambda chapter: Terms(), check_lock=lambda host: None)
     supervisor.is_stopping, supervisor.trace = lambda: False, None
