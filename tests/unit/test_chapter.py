@@ -18,6 +18,7 @@ from runbook.chapters import ZooKeeper
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
+    ChapterMisused,
     CheckFailed,
     DriftFound,
     LockHeld,
@@ -242,12 +243,12 @@ def test_summary_is_a_table_of_the_sections(shared: Path) -> None:
 def test_wrong_order_of_calls_is_an_error(shared: Path) -> None:
     first = Chapter.open(SITE)
     second = Chapter.open(SITE)
-    with pytest.raises(chapter.ChapterMisused) as caught, first.section("1.2", "Start"):
+    with pytest.raises(ChapterMisused) as caught, first.section("1.2", "Start"):
         pass
     (shown,) = caught.value._render_traceback_()
     assert shown.endswith("is closed: rerun the notebook from the cell that opens the chapter")
     with (
-        pytest.raises(chapter.ChapterMisused, match=r"section 1\.2 was called inside section 1\.1"),
+        pytest.raises(ChapterMisused, match=r"section 1\.2 was called inside section 1\.1"),
         second.section("1.1", "Connection string"),
         second.section("1.2", "Start"),
     ):
@@ -492,7 +493,7 @@ def test_summary_names_what_was_left_out_and_the_gates_of_the_apply() -> None:
 
 
 def test_chapter_whose_sections_were_not_run_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ZooKeeper, "_examine", lambda _: None)
+    monkeypatch.setattr(ZooKeeper, "examine_site", lambda _: None)
     summary = ZooKeeper.open(SITE, "verify").finish()
     assert summary.outcome is Outcome.SKIPPED
     assert summary.limits()[0].startswith("not run: sections 1.1, 2.2.1, 2.2.2")

@@ -89,24 +89,6 @@ def test_examples_run(names: dict[str, Any], fleet: Fleet, working_directory: Pa
         names["Shop"].open(site)
 
 
-def test_hook_by_its_released_name_reaches_the_public_one(fleet: Fleet, working_directory: Path) -> None:
-    called = []
-
-    class Base(runbook.Chapter):
-        number, title = "20", "Base"
-
-        def examine_site(self) -> None:
-            called.append("public")
-
-    class Released(Base):
-        def _examine(self) -> None:
-            called.append("released")
-            super()._examine()
-
-    Released.open(write_site(fleet, working_directory / "site.yml"))
-    assert called == ["released", "public"]
-
-
 def test_options_reach_kernels_without_the_environment_of_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(settings.KEY, "of the environment")
     with settings.given(settings.KEY, "of the option"), settings.given(notification.VARIABLE, None):

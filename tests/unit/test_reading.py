@@ -73,9 +73,8 @@ def test_a_finished_apply_reads_afresh_and_changes_nothing() -> None:
     assert files() == before
 
 
-def test_reading_begins_no_record_and_accepts_the_old_name() -> None:
-    overview: Any = Overview.read("site.yml")
-    assert overview.topology().frame.equals(overview.show_topology().frame)
+def test_reading_begins_no_record() -> None:
+    assert len(Overview.read("site.yml").show_topology().frame)
     assert list(files()) == [Path("site.yml")]
 
 

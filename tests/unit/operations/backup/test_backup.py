@@ -875,7 +875,7 @@ def reviewed(monkeypatch: pytest.MonkeyPatch, run: Callable[[], None], without: 
     run()
     (directory,) = set(record.all_of(Path("outputs"))) - earlier
     opening, *entries = (entry for entry in journal.read(directory / journal.NAME) if entry["event"] != without)
-    opening["options"] = {"operation": "restore"}
+    opening["options"] = {"operation": record.history_of(directory).chapters[0].number}
     if without:
         opening["format"] = 4  # the last one that may lack `chosen`
     history = History.of([opening, *entries])

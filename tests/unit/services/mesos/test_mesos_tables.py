@@ -91,10 +91,8 @@ def test_tasks_are_live_until_their_last_state() -> None:
 
 def test_orphans_belong_to_an_unregistered_framework() -> None:
     tasks = {task.id: task for task in ClusterState.of(AFTER_FAILOVER).all_tasks}
-    assert not tasks["fixedmaster"].framework
-    assert tasks["sleeper"].framework
     frameworks = frameworks_table(AFTER_FAILOVER).set_index("status")
-    assert frameworks.loc["unregistered", "id"] == tasks["fixedmaster"].framework_id
+    assert frameworks.loc["unregistered", "id"] == tasks["fixedmaster"].framework_id != tasks["sleeper"].framework_id
     assert frameworks.loc["unregistered", "tasks"] == 1
     assert slaves_table(AFTER_FAILOVER)["tasks"].sum() == 2
 

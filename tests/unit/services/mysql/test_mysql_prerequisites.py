@@ -34,13 +34,13 @@ def state() -> Any:
     return payload("one-node/master_state.json")
 
 
-def slaves(**resources: Any) -> Any:
-    """The recorded slave on the data's host, unused, with these resources."""
+def slaves(hostname: str = ADDRESS, used: Any = None, **resources: Any) -> Any:
+    """The recorded slave on the data's host with these resources, of which `used` are taken."""
     changed = copy.deepcopy(state())
     (slave,) = changed["slaves"]
-    slave["hostname"] = ADDRESS
+    slave["hostname"] = hostname
     slave["resources"] = {"cpus": 2, "mem": 4096, "disk": 9999, "ports": "[8401-8599, 8601-9100]", **resources}
-    slave["used_resources"] = {"cpus": 0, "mem": 0, "disk": 0}
+    slave["used_resources"] = {"cpus": 0, "mem": 0, "disk": 0, **(used or {})}
     return capacity_of(changed)
 
 
@@ -57,9 +57,8 @@ def before(**fields: Any) -> Prerequisites:
 
 def deployed(**fields: Any) -> Prerequisites:
     """The cluster with the app deployed and its server running, which uses nearly all resources of the slave."""
-    full = slaves()
-    full.loc[0, ["cpus_free", "mem_free", "ports_free"]] = [0.1, 100.0, "[8401-8499, 8501-8599]"]
-    running = task(1, app="/mysql", host=ADDRESS, slaveId=full.loc[0, "id"], ports=[8500])
+    full = slaves(used={"cpus": 1.9, "mem": 3996, "ports": "[8500-8500, 8601-9100]"})
+    running = task(1, app="/mysql", host=ADDRESS, slaveId=state()["slaves"][0]["id"], ports=[8500])
     app = in_11(mysql_app(SITE), tasks=[running])
     return before(**{"host": replace(INITIALISED, containers=(CONTAINER,)), "slaves": full, "apps": [app], **fields})
 
@@ -145,7 +144,7 @@ def test_fixed_port_must_be_among_the_offered_ones(
 
 
 def test_fixed_port_in_use_by_another_task_is_a_problem() -> None:
-    used = slaves().assign(ports_free="[8401-8499, 8501-8599]")
+    used = slaves(used={"ports": "[8500-8500, 8601-9100]"})
     assert judge(before(site=FIXED, slaves=used), "port on the host")[:2] == (
         Severity.PROBLEM,
         "8500 is in use by another task",
@@ -350,14 +349,14 @@ def test_slave_of_the_data_must_have_room_and_the_hostname_of_the_constraint() -
     assert severity is Severity.PROBLEM
     assert text.startswith("mem: 1024")
     assert "which has MySQL's data" in hint
-    severity, text, hint = judge(before(slaves=slaves().assign(host="node2.example.org")), "slave")
+    severity, text, hint = judge(before(slaves=slaves(hostname="node2.example.org")), "slave")
     assert (severity, text) == (Severity.PROBLEM, "the slave of node2 is not registered as 198.51.100.12")
     assert "chapter 3" in hint
 
 
 def test_slave_may_be_registered_by_a_name() -> None:
     app = in_11(mysql_app(SITE, "db.test"), tasks=[task(1, app="/mysql", host="db.test")])
-    named = deployed(slaves=slaves().assign(host="db.test"), apps=[app], hostname="db.test")
+    named = deployed(slaves=slaves(hostname="db.test"), apps=[app], hostname="db.test")
     assert named.outcome().text == "nothing keeps it from starting on node2"
 
 
