@@ -150,7 +150,8 @@ class Site(overrides.OverridableSite):
 
             resolved = routes(hosts, file)
             hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
-        site = self.model_copy(update={"hosts": hosts, "apps": dict(declared.definitions)})
+        # `approvals` counts as set, so that a dump of the set fields stays as it was for stored files.
+        site = self.model_copy(update={"hosts": hosts, "apps": dict(declared.definitions), "approvals": self.approvals})
         if self.software is not None:
             from runbook.site.software import with_software
 

@@ -63,7 +63,7 @@ def test_manual_changes_are_drift_until_they_are_removed(open_chapter: Open, lab
     wait_for(lambda: "Mode: " in ask(node, f"{ZK} status 2>/dev/null || true"))
     ask(node, f"cp -p /root/cfg {CFG}; sed -i s/^initLimit=.*/initLimit=30/ {CFG}; echo maxClientCnxns=1 >>{CFG}")
     line = ask(node, f"touch -r /root/cfg {CFG}; grep -n ^initLimit {CFG}").partition(":")[0]
-    message = drift(open_chapter, "server_lines", "foreign_settings", "start")
+    message = drift(open_chapter, "write_member_list", "check_foreign_settings", "start")
     assert f"node2: lines in {CFG}:{line}:" in message
     assert f"foreign setting: {CFG}: maxClientCnxns=1" in message
     assert re.search(r"node2: service zookeeper: restart, .*syncLimit", message)
@@ -76,7 +76,7 @@ def test_manual_changes_are_drift_until_they_are_removed(open_chapter: Open, lab
         ("node2", "changed"),
         ("node3", "ok"),
     }
-    assert drift(open_chapter, "server_lines", "foreign_settings", "start") == ""
+    assert drift(open_chapter, "write_member_list", "check_foreign_settings", "start") == ""
 
 
 def test_a_rolling_restart_never_loses_the_quorum(open_chapter: Open, site: Site, lab: Lab, ask: Ask) -> None:

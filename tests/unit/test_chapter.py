@@ -18,7 +18,6 @@ from runbook.chapters import ZooKeeper
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
-    ChapterMisused,
     CheckFailed,
     DriftFound,
     LockHeld,
@@ -35,6 +34,7 @@ from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.running.run import ChapterRun
+from runbook.running.sections import ChapterMisused
 from runbook.site import Site
 from runbook.site.arguments import OperationArguments
 from tests.support.running.notebook_runs import SITE

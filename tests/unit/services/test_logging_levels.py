@@ -66,13 +66,13 @@ def test_only_a_recent_start_must_be_in_the_log(monkeypatch: pytest.MonkeyPatch,
     host.clock = replace(host.clock, now=host.clock.now + days * 86400, uptime=host.clock.uptime + days * 86400)
     on_models(monkeypatch, lambda _: host)
     chapter = MesosMasters(SITE, Mode.PLAN)
-    assert chapter.election_lines.__wrapped__(chapter).verdict_text == verdict
+    assert chapter.check_election_log.__wrapped__(chapter).verdict_text == verdict
 
 
 def test_the_lines_of_the_election_are_not_required(monkeypatch: pytest.MonkeyPatch) -> None:
     quiet(MASTER, monkeypatch)
     chapter = MesosMasters(SITE, Mode.VERIFY)
-    assert chapter.election_lines.__wrapped__(chapter).verdict_text == "does not apply"
+    assert chapter.check_election_log.__wrapped__(chapter).verdict_text == "does not apply"
 
 
 @pytest.mark.parametrize(

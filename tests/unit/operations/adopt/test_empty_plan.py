@@ -42,8 +42,8 @@ from tests.support.models.host import on_models
 PATH = Path("/srv/test.yml")
 SEEDS = range(int(os.environ.get("ADOPT_SEEDS", "12")))
 SECTIONS = {
-    ZooKeeper: ("connection_string", "identities", "server_lines", "start"),
-    MesosMasters: ("quorum", "identities", "settings", "start"),
+    ZooKeeper: ("write_connection_string", "write_member_ids", "write_member_list", "start"),
+    MesosMasters: ("set_quorum", "set_addresses", "set_flags", "start"),
     MesosSlaves: ("start",),
     MarathonChapter: ("start",),
     DockerHosts: ("start",),

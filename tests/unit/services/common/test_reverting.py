@@ -169,7 +169,7 @@ def test_a_plan_names_our_rotation_that_stays(working_directory, monkeypatch, em
     text = three_hosts(improvements={"log_rotation": False})
     path = Site.parse(text, Path("x.yml")).syslog.config
     have(monkeypatch, path, HEADER)
-    opener(MesosMasters, working_directory)(text, mode).syslog()
+    opener(MesosMasters, working_directory)(text, mode).configure_syslog()
     named = [f"node1: {path} stays, although improvements.log_rotation is false"] * is_named
     assert [note.partition(";")[0] for note in leftovers(emitted)] == named
 

@@ -200,7 +200,7 @@ def test_without_marathon_a_plan_evaluates_no_check_and_apply_fails(opened: Open
     assert not any(check.outcome.evaluated for check in checks)
     assert plan.finish().outcome is Outcome.OK
     apply = opened("apply")
-    for call in (apply.tasks, apply.distribution, apply.apps):
+    for call in (apply.show_tasks, apply.show_distribution, apply.show_apps):
         with pytest.raises(EndpointUnreachable):
             call()
 

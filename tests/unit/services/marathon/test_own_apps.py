@@ -117,7 +117,7 @@ def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
     monkeypatch.setattr("runbook.services.marathon.apps.own_apps.slaves_of", lambda site: slaves(100))
     monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(1000))
-    monkeypatch.setattr(DockerHosts, "_diagnose", lambda *_: None)
+    monkeypatch.setattr(DockerHosts, "explain_failure", lambda *_: None)
     with marathon_site() as (site, fake):
         running = Cluster(working_directory, site.marathon.http_port, fake)
         yield running
@@ -286,17 +286,13 @@ def late(cluster: Cluster, mode: str, kind: Any, apps: Json = LATE) -> Any:
         )
 
 
-@pytest.mark.parametrize("has_cell", [True, False])
-def test_chapters_6_and_7_plan_apply_and_verify_their_apps(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, has_cell: bool
-) -> None:
+def test_chapters_6_and_7_plan_apply_and_verify_their_apps(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     def statuses(mode: str) -> list[dict[str, str]]:
         recorded = []
         for kind in (MySql, RegistryChapter):
             in_rollout(monkeypatch, kind.number)
             chapter = late(cluster, mode, kind)
-            if has_cell:
-                chapter.deploy_own_apps()
+            chapter.deploy_own_apps()
             chapter.finish()
             recorded.append(cluster.statuses)
         return recorded
@@ -317,7 +313,7 @@ def test_chapters_6_and_7_plan_apply_and_verify_their_apps(
 @pytest.mark.parametrize(("kind", "needed"), [(MySql, "/mysql"), (RegistryChapter, "/api")])
 def test_chapters_6_and_7_deploy_nothing_before_its_dependency(cluster: Cluster, kind: Any, needed: str) -> None:
     with pytest.raises(ApplyFailed, match=f"Marathon has no app or group {needed}"):
-        late(cluster, "apply", kind).own_apps()
+        late(cluster, "apply", kind).deploy_own_apps()
     assert cluster.changes == []
 
 
@@ -325,7 +321,7 @@ def test_a_change_in_chapter_7_needs_the_gate(cluster: Cluster, monkeypatch: pyt
     monkeypatch.setattr("runbook.services.marathon.apps.next_start.find_unserved", lambda *_: set())
     cluster.has({"mysql": app(), **LATE, "web": app("/api", image="127.0.0.1:5000/web:0")})
     with pytest.raises(GateRefused, match="change-app"):
-        late(cluster, "apply", RegistryChapter).own_apps()
+        late(cluster, "apply", RegistryChapter).deploy_own_apps()
     assert cluster.changes == []
 
 

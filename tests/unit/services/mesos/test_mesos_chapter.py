@@ -40,7 +40,7 @@ def test_only_selected_slaves_must_offer_the_new_resources(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
 ) -> None:
     monkeypatch.setattr(offers, "offered", lambda _, hosts: CheckOutcome([h.name for h in hosts] == ["node1"], ""))
-    opener(MesosSlaves, working_directory)(SITE, "apply").offers()
+    opener(MesosSlaves, working_directory)(SITE, "apply").check_offers()
     assert claims(emitted) == [
         ("the slave offers its resources on node2, node3", False, False),
         ("the slave offers its resources on node1", True, True),
@@ -55,7 +55,7 @@ def test_only_selected_masters_must_have_the_new_flags(
     monkeypatch.setattr(
         checks, "flag_differences", lambda _, flags, host: [] if host.name == "node1" else ["cluster differs"]
     )
-    opener(MesosMasters, working_directory)(SITE, "apply").every_master()
+    opener(MesosMasters, working_directory)(SITE, "apply").check_masters()
     assert claims(emitted) == [
         ("the master runs with the desired flags on node2, node3", False, False),
         ("every master answers and holds its log replica", True, True),

@@ -87,7 +87,7 @@ def test_a_running_member_gets_its_settings_only_with_its_restart(monkeypatch: p
     monkeypatch.setattr(RunningMember, "settings", lambda *_: None)
     monkeypatch.setattr(ZooKeeper, "store", lambda *_: None)
     chapter = ZooKeeper(desired, Mode.APPLY)
-    chapter.server_lines.__wrapped__(chapter)
+    chapter.write_member_list.__wrapped__(chapter)
     chapter.start.__wrapped__(chapter)
 
     early, with_restart = (calls[name](desired.hosts[0]) for name in ("zoo.cfg", "zkServer.sh"))
