@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from runbook.facts.files import FileText as FileText
     from runbook.facts.files import PathStatus as PathStatus
     from runbook.facts.host import HostFacts as HostFacts
+    from runbook.facts.lines import facts as facts
     from runbook.facts.listeners import ListeningSockets as ListeningSockets
     from runbook.facts.packages import InstalledPackage as InstalledPackage
     from runbook.facts.units import Unit as Unit
@@ -56,7 +57,6 @@ if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts as Hosts
     from runbook.remote.modes import Mode as Mode
     from runbook.remote.results import ApplyResult as ApplyResult
-    from runbook.remote.ssh.shell import facts as facts
     from runbook.remote.ssh.shell import quote as quote
     from runbook.secrets import SecretReference as SecretReference
     from runbook.site import Site as Site

@@ -22,7 +22,7 @@ from urllib3.exceptions import HTTPError
 from runbook._util.hashing import file_sha256
 from runbook.errors import ImageUnavailable
 from runbook.site import ImageParameters, Site
-from runbook.site.files import UNKNOWN_SHA256 as UNKNOWN_SHA256  # released under this name too
+from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps.images import archived_id
 
 TIMEOUT = 600

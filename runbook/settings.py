@@ -23,8 +23,9 @@ from runbook._util.paths import NotLocal, local_path
 from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.site.errors import record_errors
 from runbook.site.schema import Parameters
+from runbook.site.source import read_text
 from runbook.site.values import Notification
-from runbook.site.yaml_source import parse, read_text
+from runbook.site.yaml_source import parse
 
 FILE = "RUNBOOK_SETTINGS"
 """Environment variable that names another file of settings."""

@@ -199,7 +199,7 @@ def bundle_unpack(
     from runbook.operations.bundle.contents import signed_by
     from runbook.operations.bundle.reading import SoftwareBundle
     from runbook.signing.allowed_signers import AllowedSigners
-    from runbook.store.store import MARKER
+    from runbook.store.layout import MARKER
 
     is_store = (source / MARKER).exists()
     if not is_store and (backup or identities):

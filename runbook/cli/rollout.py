@@ -18,7 +18,6 @@ from runbook.cli import completion
 from runbook.cli.common import FILE, json_option, list_option, mode_option, print_json, print_table, site_argument
 from runbook.cli.gates import gate_options
 from runbook.cli.overview import CommandWithStatuses
-from runbook.cli.running import FIXED as FIXED
 from runbook.cli.running import Invocation, run_options
 
 

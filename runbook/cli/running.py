@@ -23,7 +23,7 @@ from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import COMMAND_LINE, ParameterError
 
 if TYPE_CHECKING:
-    from runbook.rollout.run import Finished
+    from runbook.rollout.finished import Finished
 
 FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
 """Options that cannot be changed when a rollout is resumed."""

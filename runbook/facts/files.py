@@ -11,8 +11,7 @@ from typing import ClassVar, Self, TypeVar
 
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.host import HostFacts
-from runbook.facts.paths import FILE_SYSTEM, LAST, FoundPaths, errors_of, find_script, is_gone
-from runbook.facts.paths import HostFile as HostFile
+from runbook.facts.paths import FILE_SYSTEM, LAST, FoundPaths, HostFile, errors_of, find_script, is_gone
 
 T = TypeVar("T")
 

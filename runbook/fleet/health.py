@@ -8,7 +8,8 @@ from runbook._util.concurrency import poll
 from runbook.findings import Severity
 from runbook.fleet.results import SiteResult
 from runbook.services.overview import preflight
-from runbook.services.overview.status import ClusterStatus, PartStatus
+from runbook.services.overview.parts import PartStatus
+from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
 
 SETTLING = 90.0

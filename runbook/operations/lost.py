@@ -32,7 +32,7 @@ from runbook.services.marathon.daemon.checks import views_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.registry.usage import images_from as images_from
+from runbook.services.registry.usage import images_from
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site
 

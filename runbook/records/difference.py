@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 from pydantic import BaseModel
 
 from runbook import outcomes
-from runbook.records.history import History, SectionHistory
+from runbook.records.history import History
+from runbook.records.section_history import SectionHistory
 from runbook.records.upgrade import match_reworded
 from runbook.site.schema import GATES, HostParameters, SiteParameters
 

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
 from runbook.records.undone import find_undone
 from runbook.remote.diff import combine_diffs
 from runbook.remote.modes import Status

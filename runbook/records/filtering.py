@@ -14,8 +14,9 @@ from markupsafe import Markup
 from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.grouping import kind_of
-from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
 from runbook.remote.executions.execution import OWN_READING
 from runbook.remote.modes import Status
 

@@ -8,7 +8,6 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
 from runbook.remote.modes import Mode, Status
-from runbook.views.values import diff_lines as diff_lines
 
 
 def is_notable(step: Entry) -> bool:

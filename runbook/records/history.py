@@ -17,11 +17,9 @@ from runbook.records import reruns, upgrade
 from runbook.records.journal import Entry
 from runbook.records.machines import Machines
 from runbook.records.planned_changes import count_changes
-from runbook.records.section_history import SectionHistory, expected_gates, last_runs
+from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.undone import find_undone
 from runbook.remote.modes import Mode, Status, Verdict
-
-__all__ = ["Attempt", "ChapterHistory", "History", "SectionHistory", "expected_gates", "last_runs"]
 
 NO_END = "ended without reporting a result"
 OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
 
 
 class Links:

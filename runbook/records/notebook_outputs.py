@@ -19,8 +19,9 @@ from nbformat import NotebookNode
 
 from runbook.errors import RecordError
 from runbook.records import files
-from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.history import ChapterHistory
 from runbook.records.journal import MALFORMED
+from runbook.records.section_history import SectionHistory
 
 DRAWN_HERE = ("runbook-result", "runbook-check", "runbook-summary", "runbook-ran")
 """CSS classes of notebook outputs that are left out, because the report shows their content from the journal."""

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from runbook._util import notify_syntax
 from runbook._util.interactive import operator
-from runbook._util.notify_syntax import MAILTO as MAILTO
+from runbook._util.notify_syntax import MAILTO
 from runbook.errors import ParameterError, RecordError
 from runbook.outcomes import Outcome
 

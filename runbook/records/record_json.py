@@ -10,9 +10,9 @@ from runbook._util.hashing import sha256
 from runbook.outcomes import verdict
 from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage
-from runbook.records.history import NO_END, UNKNOWN, Attempt, ChapterHistory, History, SectionHistory, expected_gates
+from runbook.records.history import NO_END, UNKNOWN, Attempt, ChapterHistory, History
 from runbook.records.journal import Entry
-from runbook.records.section_history import list_active_checks
+from runbook.records.section_history import SectionHistory, expected_gates, list_active_checks
 from runbook.remote.modes import Verdict
 
 WORDS: Mapping[int, Mapping[str, str]] = {

@@ -20,17 +20,19 @@ from runbook.records.briefing.whole import report_summary
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.filtering import Filtering
-from runbook.records.grouping import alike, diff_lines, is_notable
-from runbook.records.history import UNKNOWN, History, SectionHistory
+from runbook.records.grouping import alike, is_notable
+from runbook.records.history import UNKNOWN, History
 from runbook.records.journal import Entry
 from runbook.records.links import Links
 from runbook.records.notebook_outputs import outputs_of
+from runbook.records.section_history import SectionHistory
 from runbook.records.timeline import timelines
 from runbook.remote.executions.views import folded
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.remote.modes import DIFFERING, Status
 from runbook.views.lines import Line
+from runbook.views.values import diff_lines
 
 COLUMNS = 12
 """Maximum number of hosts that have a column of their own in the table of a section."""

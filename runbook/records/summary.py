@@ -18,9 +18,9 @@ from runbook._util.wording import chapter_heading
 from runbook.outcomes import Outcome
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
-from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.history import ChapterHistory
 from runbook.records.journal import Entry
-from runbook.records.section_history import describe_active_checks
+from runbook.records.section_history import SectionHistory, describe_active_checks
 from runbook.remote.undone import UndoneChanges
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd

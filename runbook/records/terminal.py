@@ -11,12 +11,14 @@ from rich.text import Text
 from runbook import outcomes
 from runbook._util.wording import duration, first
 from runbook.records.coverage import Coverage
-from runbook.records.grouping import alike, diff_lines, kind_of
-from runbook.records.history import UNKNOWN, History, SectionHistory
+from runbook.records.grouping import alike, kind_of
+from runbook.records.history import UNKNOWN, History
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
 from runbook.remote.executions import views as execution_views
 from runbook.remote.executions.execution import Execution
 from runbook.views.marks import MARKS
+from runbook.views.values import diff_lines
 
 DIFF_STYLES = {"in": "green", "out": "red", "hunk": "cyan", "head": "dim", "same": ""}
 HOSTS = 12

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from runbook import outcomes
-from runbook.records.history import History, SectionHistory
+from runbook.records.history import History
+from runbook.records.section_history import SectionHistory
 from runbook.remote.modes import Status
 
 _LAYERS: dict[str, int] = {

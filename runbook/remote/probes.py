@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from runbook.facts.lines import facts
 from runbook.remote.hosts import Output
-from runbook.remote.ssh.shell import facts
 
 # The brackets keep grep from finding its own command line.
 HOST_PROCESSES = r"""

@@ -12,9 +12,9 @@ from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.briefing.whole import briefing
 from runbook.records.coverage import Coverage
-from runbook.records.history import ChapterHistory, History, expected_gates
+from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Entry
-from runbook.records.section_history import list_active_checks
+from runbook.records.section_history import expected_gates, list_active_checks
 from runbook.views.lines import plain
 from runbook.views.tables import WIDEST
 

@@ -22,6 +22,7 @@ from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, RENEW, ParameterError, Problem
 from runbook.rollout import loaded, outline
 from runbook.rollout.kernels import engine
+from runbook.rollout.parameter_cells import assignments
 from runbook.site import Role, Site
 from runbook.site.digest import digest_in_effect
 from runbook.site.errors import did_you_mean
@@ -73,7 +74,7 @@ class Notebook:
     def defaults(self) -> dict[str, Any]:
         """The parameters that have a literal value in the notebook."""
         values = {}
-        for name, value in engine.assignments(engine.parameter_statements(self._load_node())):
+        for name, value in assignments(engine.parameter_statements(self._load_node())):
             with suppress(ValueError):  # computed when the notebook runs
                 values[name] = ast.literal_eval(value)
         return values

@@ -29,8 +29,7 @@ from runbook import own, settings
 from runbook._util.paths import from_notebook
 from runbook.errors import LockHeld, LockUnavailable, RecordError
 from runbook.facts.cache import FactStore
-from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
-from runbook.outcomes import Outcome
+from runbook.outcomes import EXIT_STATUSES, Outcome
 from runbook.records import banner, files, journal, record
 from runbook.records.briefing import changes, failures
 from runbook.records.briefing.shown import ShownRecord
@@ -40,9 +39,8 @@ from runbook.remote.ssh import passwords, silence
 from runbook.rollout import interrupting, parameter_cells, progress
 from runbook.rollout.approvals import terminal
 from runbook.rollout.approvals.plan_limit import current_limit
-from runbook.rollout.finished import Finished as Finished
-from runbook.rollout.interrupting import CLOSING as CLOSING
-from runbook.rollout.interrupting import Interrupted as Interrupted
+from runbook.rollout.finished import Finished
+from runbook.rollout.interrupting import Interrupted
 from runbook.rollout.kernels.engine import RunbookEngine
 from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.masking import serialize
@@ -50,7 +48,6 @@ from runbook.rollout.notebooks import KERNEL, Notebook
 from runbook.rollout.preparation import Preparation, prepare
 from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
-from runbook.rollout.request import CELL_TIMEOUT as CELL_TIMEOUT
 from runbook.rollout.request import RolloutRequest
 from runbook.rollout.resuming.left_out import note_left_out
 from runbook.rollout.side_by_side import Lanes, independent, is_shipped

@@ -27,8 +27,8 @@ from runbook.rollout.request import Options, Retried, RolloutRequest
 from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
+    from runbook.rollout.finished import Finished
     from runbook.rollout.resuming.attempts import Resumption
-    from runbook.rollout.run import Finished
 
 APPROVING = ("yes", "approve", "reason")
 

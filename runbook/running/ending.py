@@ -8,7 +8,8 @@ from dataclasses import replace
 from runbook import outcomes
 from runbook.errors import RERUN, ChapterFailed, DriftFound
 from runbook.outcomes import Outcome
-from runbook.records.history import ChapterHistory, SectionHistory, last_runs
+from runbook.records.history import ChapterHistory
+from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
 from runbook.rollout.resuming.scope import Scope

@@ -16,7 +16,7 @@ from runbook._util.interactive import is_interactive
 from runbook.errors import DriftFound
 from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
-from runbook.records.history import SectionHistory, last_runs
+from runbook.records.section_history import SectionHistory, last_runs
 from runbook.remote import changing
 from runbook.remote.engine.safe_point import Aborted
 from runbook.running.protocol import Runnable

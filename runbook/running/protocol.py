@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from runbook.causes import Area
     from runbook.errors import ApplyFailed, CheckFailed
     from runbook.findings import Findings
-    from runbook.records.history import SectionHistory
+    from runbook.records.section_history import SectionHistory
     from runbook.remote.engine.choices import Choices
     from runbook.remote.hosts import Hosts
     from runbook.remote.modes import Mode

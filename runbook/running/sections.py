@@ -22,7 +22,7 @@ from runbook.errors import DriftFound, RecordError, RunbookError
 from runbook.facts.cache import cache
 from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
-from runbook.records.history import SectionHistory, last_runs
+from runbook.records.section_history import SectionHistory, last_runs
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.silence import are_all_silent
 from runbook.running.protocol import Runnable

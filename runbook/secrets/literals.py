@@ -5,9 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from runbook.secrets.masking import Span as Span
-from runbook.secrets.masking import mask_by_syntax
-from runbook.secrets.programs import URL_PASSWORD as URL_PASSWORD
+from runbook.secrets.masking import Span, mask_by_syntax
 from runbook.secrets.programs import find_passwords
 from runbook.secrets.redaction import MASK
 from runbook.secrets.words import (

@@ -10,7 +10,7 @@ from runbook.errors import Problem
 from runbook.site.errors import did_you_mean
 from runbook.site.roles import Role
 from runbook.site.schema import ArtifactParameters, ImageParameters, SiteParameters
-from runbook.site.yaml_source import Location, ParameterFile
+from runbook.site.source import Location, ParameterFile
 
 UPLOADS: Mapping[str, tuple[Role, str]] = {
     "zookeeper.artifact": ("zookeeper", "artifacts"),

@@ -31,8 +31,8 @@ from runbook.site.schema import (
     HostParameters,
     SiteParameters,
 )
+from runbook.site.source import Location, ParameterFile, as_location
 from runbook.site.values import shortened, why_unversioned
-from runbook.site.yaml_source import Location, ParameterFile, as_location
 
 Violation = tuple[Location | str, str, str]
 """The arguments of `ParameterFile.problem`: the location or dotted name of the field, the message, and the hint."""

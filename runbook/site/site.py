@@ -37,7 +37,8 @@ from runbook.site.schema import (
     ImageParameters,
     Parameters,
 )
-from runbook.site.yaml_source import Location, ParameterFile, parse, read_text
+from runbook.site.source import Location, ParameterFile, read_text
+from runbook.site.yaml_source import parse
 
 if TYPE_CHECKING:  # like ssh_resolution, imported only for a site that has the parameter
     from runbook.site.software import Software

@@ -19,8 +19,8 @@ from runbook._util.paths import read_regular
 from runbook.errors import ParameterError, Problem
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import ArtifactParameters, SiteParameters
+from runbook.site.source import ParameterFile
 from runbook.site.values import with_tag
-from runbook.site.yaml_source import ParameterFile
 
 CONTENTS = "contents.json"
 FORMAT = 1

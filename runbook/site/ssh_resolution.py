@@ -10,10 +10,10 @@ from pathlib import Path
 
 from runbook.errors import ParameterError
 from runbook.site.schema import GatewayParameters, HostParameters, SshParameters
+from runbook.site.source import ParameterFile
 from runbook.site.ssh_config import Directive, Options, SshConfig, port_number
 from runbook.site.ssh_keywords import OTHER_TRUST
 from runbook.site.ssh_route import ProxyCommand, Route
-from runbook.site.yaml_source import ParameterFile
 
 LONGEST_CHAIN = 16
 """Maximum number of jump hosts before a host."""

@@ -12,23 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from runbook.site import characters, yaml_commas, yaml_errors, yaml_parser
-from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, SMALLEST
-from runbook.site.source import Location, ParameterFile, as_location, read_text, unreadable
+from runbook.site.limits import DEEPEST, LARGEST_FILE, MOST_ALIASED
+from runbook.site.source import Location, ParameterFile, unreadable
 from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode
-
-__all__ = [
-    "DEEPEST",
-    "LARGEST",
-    "LARGEST_FILE",
-    "LONGEST_NUMBER",
-    "SMALLEST",
-    "Location",
-    "ParameterFile",
-    "as_location",
-    "parse",
-    "parse_apps",
-    "read_text",
-]
 
 
 def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile:

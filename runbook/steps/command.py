@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.ssh.shell import marked
+from runbook.remote.executions.execution import marked
 from runbook.secrets import mask
 
 

@@ -30,7 +30,8 @@ from runbook.facts.listeners import Listener
 from runbook.remote.diff import ABSENT, before_after, compare_values
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret, mask, mask_data
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.site import Role, Site

@@ -22,8 +22,8 @@ from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileDigest, FileText, HostFile, LinkStatus, PathStatus, WrongLabel
-from runbook.facts.paths import LARGEST
+from runbook.facts.files import FileDigest, FileText, LinkStatus, PathStatus, WrongLabel
+from runbook.facts.paths import LARGEST, HostFile
 from runbook.remote.diff import (
     Differences,
     before_after,
@@ -36,7 +36,8 @@ from runbook.remote.diff import (
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStateStep, FactStep
 from runbook.remote.engine.step import check_name, check_path
-from runbook.remote.ssh.shell import MAIN, heredoc, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
 CONTENT_CAP = LARGEST

@@ -17,7 +17,8 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStateStep, FactStep
 from runbook.remote.engine.step import ANYTHING, check_name
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package

@@ -19,7 +19,8 @@ from runbook.facts.system import ProgramPath
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.installing import require_rpm

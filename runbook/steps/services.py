@@ -32,10 +32,11 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStateStep
 from runbook.remote.engine.restartable import DaemonReading, Restartable, drift_by_time
 from runbook.remote.engine.step import check_name, check_path
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.probes import HOST_PROCESSES
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.ssh.shell import quote
 from runbook.site import Role, Site
 from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
 

@@ -19,8 +19,9 @@ from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, HostFile, PathStatus, RealPath
+from runbook.facts.files import FileText, PathStatus, RealPath
 from runbook.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
+from runbook.facts.paths import HostFile
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.change import Change

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from runbook.facts import HostFacts
 from runbook.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import quote
 
 if TYPE_CHECKING:
     from runbook.site.software import Software

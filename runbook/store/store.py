@@ -24,13 +24,11 @@ from runbook.store.backup import Backup
 from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.layout import BACKUP_NAME, LARGEST, MANIFEST, MARKER, STATEMENT, TIME, is_stray
+from runbook.store.layout import BACKUP_NAME, LARGEST, MARKER, TIME, is_stray
 from runbook.store.ledger import VolatileBySite, read_ledgers
 from runbook.store.manifest import CLOCK_SKEW, FORMAT, check_format
 from runbook.store.retention import Retention
 from runbook.store.writer import BackupWriter
-
-__all__ = ["MANIFEST", "MARKER", "STATEMENT", "Backup", "BackupWriter", "Store"]
 
 _WRITTEN = (MARKER, "backups", "files", "index", "lock", "losses", "restores", "tmp")
 

@@ -17,7 +17,7 @@ from runbook.records import files, journal, record, viewing
 from runbook.rollout.kernels.engine import has_parameters
 from runbook.rollout.masking import serialize
 from runbook.rollout.notebooks import KERNEL, Notebook, needs
-from runbook.rollout.parameter_cells import with_values as with_values
+from runbook.rollout.parameter_cells import with_values
 from runbook.site import Site
 from runbook.workspace.state import StatusPanel, WorkspaceState, chapters, find_record
 

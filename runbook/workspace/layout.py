@@ -19,7 +19,7 @@ import jinja2
 
 from runbook import __version__
 from runbook._util.hashing import sha256
-from runbook._util.paths import MANIFEST as MANIFEST
+from runbook._util.paths import MANIFEST
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.site import Role, Site, editor_schema
 from runbook.site.ssh_config import SshConfig, portable, read_config

@@ -22,10 +22,11 @@ from rehearsal.archive import Entry, pack
 from runbook._util.concurrency import run_concurrently
 from runbook.operations.adopt import Access, adopt
 from runbook.services.marathon.client import Marathon
-from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, secrets_directory
+from runbook.services.mysql.steps import data_host, secrets_directory
 from runbook.services.overview import preflight
 from runbook.services.overview.chapter import Overview
 from runbook.site import Site
+from runbook.site.mysql_definition import PASSWORD, ROOT_PASSWORD
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import NOTEBOOKS, Journal, Open, changed, run_notebook
 from tests.support.paths import CHECKOUT

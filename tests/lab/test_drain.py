@@ -11,7 +11,7 @@ import pytest
 from rehearsal import Lab
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
 from runbook.operations.drain import chapter
-from runbook.operations.drain.chapter import SIZES
+from runbook.operations.drain.surplus import SIZES
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of

@@ -23,6 +23,7 @@ from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
+from runbook.site.mysql_definition import DATA
 from tests.lab.kubernetes.cluster import Cluster, running_cluster
 from tests.support import guide
 from tests.support.lab.asking import Ask
@@ -171,7 +172,7 @@ def test_mysql_has_the_same_rows_on_kubernetes(
     cluster.on_node("worker1", f"rm -rf {site.mysql.volume} {mysql.secrets_directory(site)}")
     as_documented(f"echo '{DECIDE}' >> export/decisions.yml\n{PREPARE.splitlines()[0]}")
     shell.run("kubectl apply -f export/apps/mysql.yaml")  # too early
-    await_refusal(cluster, "mysql", f"{mysql.DATA} is empty")
+    await_refusal(cluster, "mysql", f"{DATA} is empty")
     shell.run("kubectl delete --cascade=foreground -f export/apps/mysql.yaml")
 
     as_documented(PREPARE)

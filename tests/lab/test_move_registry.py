@@ -12,7 +12,7 @@ from runbook.errors import ConnectionCut, EndpointUnreachable, RegistryReadOnly
 from runbook.operations.move_registry.steps import tags_of
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import image_of
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry import Registry
 from runbook.services.registry.names import digest_of
 from runbook.site import Site

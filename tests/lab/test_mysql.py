@@ -25,8 +25,9 @@ from runbook.services.marathon.apps.deployments import AbsentApp
 from runbook.services.mysql.chapter import MySql
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account, MySqlServer
-from runbook.services.mysql.steps import PASSWORD, DataDirectory, data_host, secrets_directory
+from runbook.services.mysql.steps import DataDirectory, data_host, secrets_directory
 from runbook.site import Site
+from runbook.site.mysql_definition import PASSWORD
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Open, Rollouts, changed, is_settled
 

@@ -18,9 +18,9 @@ from runbook.facts.containers import (
 from runbook.facts.contents import Bytes, FileStart
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import HostFile
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import JournalLines, LogLines, MatchingLines
+from runbook.facts.paths import HostFile
 from runbook.facts.reaching import ConnectionFault
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HelpText, HostCapacity, ProgramPath
 from runbook.services.common.daemon.start_script import Shell

@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from runbook.remote.ssh.shell import heredoc, pipeline
+from runbook._util.pipes import pipeline
+from runbook.remote.ssh.shell import heredoc
 from tests.support.hosts.local import SHELLS
 from tests.support.needs import needs_program
 

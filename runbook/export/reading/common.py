@@ -42,6 +42,7 @@ from runbook.export.reading.known_secrets import KnownSecrets
 from runbook.export.reading.listening import PortFinder
 from runbook.export.reading.unmatched import network_policy
 from runbook.secrets import literals
+from runbook.secrets.masking import Span
 from runbook.secrets.words import is_secret_pair
 
 SECRET = Cause("secret", "A literal secret became a reference", Harm.NONE, Need.NOTHING)
@@ -129,7 +130,7 @@ class DefinitionReader:
 
     def _find_secret_spans(
         self, at: Cursor, text: str, name: str = "", earlier: Sequence[str] | None = None
-    ) -> list[literals.Span]:
+    ) -> list[Span]:
         """Return where a text has secrets. The decisions `plain` and `secret` win, and add the field to `examined`."""
         if self.decided.plain or self.decided.secret:
             self.examined.add(at.name)
@@ -140,7 +141,7 @@ class DefinitionReader:
         return literals.spans(text, self._known.find(text), earlier)
 
     def _add_literal_secret(
-        self, at: Cursor, key: str, text: str, spans: Sequence[literals.Span] = (), index: int = 0
+        self, at: Cursor, key: str, text: str, spans: Sequence[Span] = (), index: int = 0
     ) -> SecretKey:
         """Add all of `text`, or one of its `spans`, to `secrets`, with a remark in the ledger. Return its reference."""
         hint = "create the secret; if it is not a secret, list the field under `plain`"

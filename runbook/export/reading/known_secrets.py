@@ -8,7 +8,8 @@ from typing import Any
 
 from runbook.export.decisions import AppDecisions
 from runbook.export.ledger import dotted
-from runbook.secrets.literals import URL_PASSWORD, Span
+from runbook.secrets.masking import Span
+from runbook.secrets.programs import URL_PASSWORD
 from runbook.secrets.words import is_distinctive, is_secret_pair
 from runbook.site.source import Location
 

@@ -13,15 +13,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.findings import Finding, Severity
-from runbook.operations.adopt.mysql import INITIAL, AdoptedMySql, risks
-from runbook.operations.adopt.mysql import MYSQL as MYSQL
-from runbook.operations.adopt.mysql import has_mysql_data as has_mysql_data
-from runbook.operations.adopt.mysql import mysql_id as mysql_id
+from runbook.operations.adopt.mysql import INITIAL, MYSQL, AdoptedMySql, has_mysql_data, mysql_id, risks
 from runbook.secrets import SHORTEST, Place, mask_data, names_of_secrets
 from runbook.secrets.recognition import holds_secret
 from runbook.secrets.words import is_certain_secret
 from runbook.services.marathon.apps.temporary import is_temporary
-from runbook.services.marathon.definitions import STATE, App, image_of, port_mappings_of
+from runbook.services.marathon.definitions import STATE, App
+from runbook.services.marathon.normal_form import image_of, port_mappings_of
 from runbook.site.mysql_definition import placeholders
 
 ASSIGNED = range(10_000, 20_001)

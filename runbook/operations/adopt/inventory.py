@@ -10,15 +10,16 @@ import pandas as pd
 
 from runbook._util.wording import plural
 from runbook.facts.system import DaemonSupport, SupportLevel
-from runbook.operations.adopt.apps import has_mysql_data, mysql_id
 from runbook.operations.adopt.discovery import Discovery, is_address
 from runbook.operations.adopt.draft import ClusterHost, Draft
+from runbook.operations.adopt.mysql import has_mysql_data, mysql_id
 from runbook.operations.adopt.survey import UNITS
 from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.operations.adopt.writing import WIDTH
 from runbook.secrets import mask
 from runbook.services.marathon.apps.temporary import is_temporary
-from runbook.services.marathon.definitions import App, docker_of, image_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import docker_of, image_of
 from runbook.services.registry.as_app import is_registry
 from runbook.site import ROLES, Role, Site
 from runbook.views.tables import Table

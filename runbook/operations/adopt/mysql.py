@@ -16,7 +16,8 @@ from pydantic import ValidationError
 from runbook.findings import Finding, Severity
 from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.marathon.apps.temporary import is_temporary
-from runbook.services.marathon.definitions import App, differences, docker_of, hosts_of, image_of, tied_to, volumes_of
+from runbook.services.marathon.definitions import App, differences, hosts_of, tied_to
+from runbook.services.marathon.normal_form import docker_of, image_of, volumes_of
 from runbook.services.mysql.restart import ONE_AT_A_TIME, TIE, data_volume, overlaps
 from runbook.site import mysql_additions as additions
 from runbook.site.mysql_definition import (

@@ -18,8 +18,9 @@ from runbook.operations.adopt.draft import Draft, Section
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.secrets import Place, SecretReference, located_references, register
-from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, secrets_directory
+from runbook.services.mysql.steps import data_host, secrets_directory
 from runbook.site import Site
+from runbook.site.mysql_definition import PASSWORD, ROOT_PASSWORD
 from runbook.store import Store
 from runbook.workspace import private, timers
 

@@ -13,7 +13,6 @@ from typing import Any
 
 from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Severity
-from runbook.images import UNKNOWN_SHA256
 from runbook.operations.adopt import apps, containers
 from runbook.operations.adopt.as_found import keep_scratch_directories
 from runbook.operations.adopt.declared import declare
@@ -32,6 +31,7 @@ from runbook.services.marathon.definitions import App, hosts_of
 from runbook.services.mesos.flags import runs_docker
 from runbook.site import ROLES, Role
 from runbook.site.declared import DECLARED_IN
+from runbook.site.files import UNKNOWN_SHA256
 from runbook.site.mysql_definition import placeholders
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from runbook.errors import AuthenticationRefused, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.daemons import ProcessSearch
-from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, daemon_json
+from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, UNIT, daemon_json
 from runbook.facts.files import FileDigest, matching_files, text_of
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage, RpmFile
@@ -30,7 +30,8 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers
 from runbook.services.common.daemon.desired import declarable
-from runbook.services.common.daemon.flags import ConfiguredFlag, Flags
+from runbook.services.common.daemon.flag_source import ConfiguredFlag
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.daemon.running import waiting_flags
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
@@ -57,7 +58,7 @@ UNITS: Mapping[Role, str] = {
     "mesos_master": MASTER,
     "mesos_slave": SLAVE,
     "marathon": marathon.PROGRAM,
-    "docker": docker.UNIT,
+    "docker": UNIT,
 }
 """The key of each role's daemon in `HostSurvey.daemons`."""
 _LEADER_FLAGS = {MASTER: "zk", SLAVE: "master", marathon.PROGRAM: "master"}
@@ -168,7 +169,7 @@ class DaemonSurvey:
 
 
 def _find_docker_process(host: HostFacts) -> DaemonProcess | None:
-    search = ProcessSearch(host, docker.UNIT, DAEMON_NAMES, DAEMON_WORD)
+    search = ProcessSearch(host, UNIT, DAEMON_NAMES, DAEMON_WORD)
     process = search.process()
     return DaemonProcess(process.pid, process.user, (), {}, search.owner(process)) if process else None
 
@@ -456,5 +457,5 @@ def daemon_steps(site: Site) -> Mapping[str, PackagedDaemon]:
         MASTER: master_steps.master_service(site),
         SLAVE: slave_steps.slave_service(site, host),
         marathon.PROGRAM: marathon.service(site, host),
-        docker.UNIT: docker.service(site),
+        UNIT: docker.service(site),
     }

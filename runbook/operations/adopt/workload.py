@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.errors import ServiceError
-from runbook.operations.adopt.apps import mysql_id
 from runbook.operations.adopt.discovery import Access, Discovery, services_site
+from runbook.operations.adopt.mysql import mysql_id
 from runbook.operations.adopt.reports import marathon_at
 from runbook.services.marathon.definitions import App
 

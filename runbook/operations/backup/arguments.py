@@ -17,7 +17,7 @@ from runbook.errors import BackupError, ParameterError, SigningError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.engine.choices import BACKUP, Choices
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site
 from runbook.site.arguments import (

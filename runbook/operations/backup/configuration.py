@@ -45,10 +45,10 @@ from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import packagings
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.daemon.restore_guard import DROP_IN
-from runbook.services.mysql.steps import DIRECTORY as PASSWORDS
-from runbook.services.registry.steps import FILES as REGISTRY_FILES
+from runbook.services.registry.replacement import FILES as REGISTRY_FILES
 from runbook.services.syslog.steps import rotation_path
 from runbook.site import HostParameters, Site
+from runbook.site.mysql_additions import DIRECTORY as PASSWORDS
 from runbook.steps import Directory, File
 from runbook.store import Backup, BackupWriter
 

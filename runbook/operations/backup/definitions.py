@@ -9,7 +9,8 @@ from typing import Any
 
 from runbook.facts import HostFacts
 from runbook.facts.containers import mounted_path
-from runbook.facts.files import FileText, FileTree, HostFile, PathStatus
+from runbook.facts.files import FileText, FileTree, PathStatus
+from runbook.facts.paths import HostFile
 from runbook.services.common.daemon.containers import DaemonContainer
 
 _DEFINING = ("Id", "Name", "Image", "Path", "Args", "Config", "HostConfig", "Mounts")

@@ -12,8 +12,9 @@ from runbook._util.wording import size
 from runbook.facts import HostFacts
 from runbook.facts.disks import QuickUsage
 from runbook.facts.fact import FactUnknown
-from runbook.facts.files import HostFile, PathStatus, RealPath
+from runbook.facts.files import PathStatus, RealPath
 from runbook.facts.packages import OwningPackage
+from runbook.facts.paths import HostFile
 from runbook.operations.backup.archives import is_log
 from runbook.site import Site
 from runbook.steps.installing import from_packages

@@ -19,8 +19,9 @@ from runbook._util.concurrency import run_concurrently
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.protection import Protection
+from runbook.services.common.deployments import instance_url
 from runbook.services.common.zookeeper_session import session_of
-from runbook.services.marathon.client import TIMEOUTS, instance_url
+from runbook.services.marathon.client import TIMEOUTS
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import PROTECTING
 from runbook.site import HostParameters, Role, Site

@@ -17,6 +17,7 @@ from runbook.causes.diagnosis import find_causes
 from runbook.chapter import section
 from runbook.errors import CheckFailed
 from runbook.events import emit_progress
+from runbook.facts.lines import facts
 from runbook.findings import Finding, Findings
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
@@ -27,7 +28,6 @@ from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
-from runbook.remote.ssh.shell import facts
 from runbook.site import HostParameters
 from runbook.site.arguments import HostNames, Moment, OperationArguments, Positive
 from runbook.views.cells import Cell

@@ -18,7 +18,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.daemon.protection import Protection
-from runbook.services.marathon.client import instance_url
+from runbook.services.common.deployments import instance_url
 from runbook.services.mesos.client import master_url, slave_url
 from runbook.services.mesos.flags import directories
 from runbook.services.mesos.steps import ROLES

@@ -14,11 +14,11 @@ from runbook.errors import CheckFailed, StepFailed
 from runbook.events import Note, emit_note
 from runbook.operations.drain.command import LABEL, command_lock, refuse_running_commands, run_command
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
-from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
+from runbook.operations.drain.plan import DrainPlan, scaling_back
 from runbook.operations.drain.quorums import can_do_without, takes_part
 from runbook.operations.drain.settings import survive_restart
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
-from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
+from runbook.operations.drain.surplus import OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, Precondition, unmet
@@ -42,8 +42,6 @@ from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMo
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
 from runbook.views.tables import Table
-
-__all__ = ["DRAIN", "INTERRUPT", "SIZES", "DrainSlaves", "ReturnSlaves", "SlaveOperation"]
 
 REGISTRATION = 60.0
 """Seconds to wait for a slave that is not active. After a failover of the masters it registers again within seconds."""

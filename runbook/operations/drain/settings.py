@@ -7,7 +7,8 @@ from collections.abc import Collection
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source

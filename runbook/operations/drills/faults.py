@@ -14,10 +14,11 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.daemons import main_pid
 from runbook.remote.engine.step import Step
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, own_processes, refuse_containers

@@ -32,9 +32,10 @@ from runbook.remote.presence import Presence
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.config import ZooCfg, member_differences, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.install import installation
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
-from runbook.services.zookeeper.steps import MemberService, identity, service, settings, with_unit
+from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters, Site
 from runbook.steps import Lines
 from runbook.steps.api import ApiStep

@@ -17,7 +17,7 @@ from runbook.services.mesos.master.guards import before_stop_of_master
 from runbook.services.mesos.master.steps import QUORUM_FILE
 from runbook.services.zookeeper import boot
 from runbook.services.zookeeper import steps as zookeeper
-from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.config import ZooCfg, myid_path
 from runbook.services.zookeeper.member import entries
 from runbook.site import Site
 from runbook.steps import Absent, Command, Service
@@ -55,7 +55,7 @@ def retired_member(
     stopped = replace(zookeeper.service(site, hosts=hosts), running=False)
     set_aside = (_build_set_aside_step(directory, record) for directory in directories or [zookeeper_data(site)])
     disabled = (boot.disabled(),) if site.zookeeper.start_at_boot else ()
-    return stopped, *disabled, Absent(zookeeper.myid_path(site)), *set_aside
+    return stopped, *disabled, Absent(myid_path(site)), *set_aside
 
 
 def fenced_master(site: Site, record: str, work_dir: str = "") -> tuple[Step, ...]:

@@ -32,7 +32,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.marathon.definitions import image_of
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.client import Registry
@@ -40,6 +40,7 @@ from runbook.services.registry.container import inspect
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.garbage import require_desired_container
 from runbook.services.registry.names import ImageName
+from runbook.services.registry.replacement import READ_ONLY
 from runbook.services.registry.usage import images_from
 from runbook.services.registry_web.chapter import RegistryWeb
 from runbook.site.arguments import Names, OperationArguments
@@ -301,7 +302,7 @@ class MoveRegistry(Operation):
                 f"{report.host.name}: {report.problem}",
                 report.hint or "check the registry's host and registry.container in the file `previous`",
             )
-        return steps.READ_ONLY in report.environment
+        return READ_ONLY in report.environment
 
     def _is_copied(self) -> bool:
         """Return whether the copy of the tags has finished or, for a lost registry, their loss was approved."""

@@ -22,7 +22,8 @@ from runbook.remote.gates.request import GateRequest
 from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps.deployments import CHANGE, NamedAppStep
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.definitions import App, image_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.inventory import RegistryInventory

@@ -18,14 +18,16 @@ from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.deployments import CHANGE, locate_app
-from runbook.services.marathon.apps.diagnose import explain_lock, slaves_of
+from runbook.services.marathon.apps.diagnose import explain_lock
+from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.recovery import KILL
 from runbook.services.marathon.apps.rollback import endangers_serving_tasks, rollback_transitions
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.unserving import end_unserving
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.definitions import App, app_id
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
 from runbook.steps.api import ApiStep, ChangeDeclined, State

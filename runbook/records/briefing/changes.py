@@ -17,8 +17,7 @@ from runbook.records.briefing.shared_changes import SharedChange, list_differenc
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.effect import Motive
 from runbook.remote.modes import Status
-from runbook.views.changes import TEXTS as TEXTS
-from runbook.views.changes import is_idle
+from runbook.views.changes import TEXTS, is_idle
 from runbook.views.lines import Line
 from runbook.views.marks import MARKS
 

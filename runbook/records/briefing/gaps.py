@@ -9,8 +9,9 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage, named
-from runbook.records.history import ChapterHistory, SectionHistory, last_runs
+from runbook.records.history import ChapterHistory
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory, last_runs
 from runbook.remote.modes import NOT_SELECTED, Mode, Verdict
 from runbook.views.lines import Line
 

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 from runbook._util.wording import first
 from runbook.outcomes import Outcome
-from runbook.records.briefing.shown import NAMED, ShownRecord
-from runbook.records.history import expected_gates
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.section_history import expected_gates
 from runbook.remote.modes import Mode
+from runbook.views.changes import NAMED
 from runbook.views.lines import Line
 
 

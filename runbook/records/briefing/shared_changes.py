@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.effect import Fate, MadeChange, Motive
-from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.history import ChapterHistory
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
 from runbook.remote.modes import DIFFERING, Mode, Status
-from runbook.views.changes import ChangeText as ChangeText
-from runbook.views.changes import group_hosts
+from runbook.views.changes import ChangeText, group_hosts
 from runbook.views.values import changed_rows
 
 

@@ -11,10 +11,10 @@ from pathlib import Path
 from runbook import outcomes
 from runbook._util.paths import upwards
 from runbook.records.effect import NetEffect
-from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.history import ChapterHistory, History
 from runbook.records.links import Links
+from runbook.records.section_history import SectionHistory
 from runbook.remote.modes import Mode
-from runbook.views.changes import NAMED as NAMED
 from runbook.views.changes import abridge_hosts
 from runbook.views.tables import WIDEST
 

@@ -27,7 +27,8 @@ from runbook.facts.host import HostFacts
 from runbook.remote.diff import lines_of, unified_diff
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.ssh.shell import MAIN, marked, quote
+from runbook.remote.executions.execution import MAIN, marked
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 from runbook.remote.undone import OF_OTHER_RECORD, ROLLBACK
 

@@ -10,7 +10,6 @@ from runbook.remote.engine.life_cycle import why_irreversible
 from runbook.remote.engine.restartable import as_daemon
 from runbook.remote.engine.step import ANYTHING, Step
 from runbook.views.changes import IDLE
-from runbook.views.changes import is_idle as is_idle
 
 
 def unknown_until(earlier: str, currently: str) -> str:

@@ -40,8 +40,7 @@ from runbook.remote.engine.planning import Foreseen, Predictor, plan_wave
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.script_runner import ScriptRunner
 from runbook.remote.engine.step import NO_PROBE, Step
-from runbook.remote.engine.step_run import NOTHING as NOTHING
-from runbook.remote.engine.step_run import StepRun, Vet
+from runbook.remote.engine.step_run import NOTHING, StepRun, Vet
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.engine.wave_script import Wave
 from runbook.remote.gates.limit import FileMarks

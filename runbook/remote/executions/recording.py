@@ -17,6 +17,7 @@ from runbook.events import emit
 from runbook.remote.executions import script_text
 from runbook.remote.executions.execution import PLANNED, RETURNED, SENT, Execution, ExecutionStage, Language
 from runbook.secrets import mask, mask_data
+from runbook.secrets.scripts import CONTENT
 
 
 class NewExecution(Execution):
@@ -87,7 +88,7 @@ def requesting(service: str, line: str, body: Any = None, *, has_data: bool = Fa
     if body is not None:
         lines.append(json.dumps(_mask_free_text(mask_data(body)), ensure_ascii=False, indent=1))
     if has_data:
-        lines.append(script_text.CONTENT)
+        lines.append(CONTENT)
     step = _collecting.get() or StepRequests(service, "")
     execution = NewExecution(step.service, step.label, "\n".join(lines), Language.REQUEST).record()
     step.executions.append(execution)
@@ -105,5 +106,5 @@ def _mask_free_text(data: Any, key: str = "") -> Any:
     if isinstance(data, list | tuple):
         return [_mask_free_text(item, key) for item in data]
     if isinstance(data, str) and key not in _NAMING:
-        return script_text.CONTENT
+        return CONTENT
     return data

@@ -10,8 +10,7 @@ import re
 from functools import lru_cache
 
 from runbook.secrets import mask, redact
-from runbook.secrets.scripts import CONTENT as CONTENT
-from runbook.secrets.scripts import mask_script
+from runbook.secrets.scripts import CONTENT, mask_script
 
 HASH = "‹hash›"
 """What stands in the place of a SHA-256: that of a short file can reveal a password in it."""

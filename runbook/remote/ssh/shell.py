@@ -26,12 +26,8 @@ import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from runbook._util.pipes import pipeline as pipeline
 from runbook.facts.docker import LEAVE_STOPPED
-from runbook.facts.lines import Facts as Facts
-from runbook.facts.lines import facts as facts
-from runbook.remote.executions.execution import MAIN as MAIN
-from runbook.remote.executions.execution import marked as marked
+from runbook.remote.executions.execution import marked
 
 # Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end line
 # of a piece and the begin line of the next one are written together; the output of a short piece is part of the same

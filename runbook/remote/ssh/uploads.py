@@ -12,7 +12,8 @@ import paramiko
 from runbook._util.hashing import file_sha256
 from runbook.errors import StepFailed
 from runbook.events import emit_progress
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import FSYNC, Upload, state_path
 
 Progress = Callable[[int, int], None]

@@ -26,7 +26,6 @@ from runbook._util.names import unknown
 from runbook.errors import ParameterError
 from runbook.rollout.kernels import papermill_hooks, provisioner
 from runbook.rollout.kernels.kernel import NotebookKernel
-from runbook.rollout.parameter_cells import assignments as assignments
 
 # papermill imports this module whichever engine it uses, and has no other hook.
 provisioner.make_default()

@@ -21,8 +21,7 @@ from papermill.log import logger
 from runbook.errors import RecordError
 from runbook.output import OUTPUT
 from runbook.records import files, record
-from runbook.rollout.kernels.cell_log import LARGEST_OUTPUT as LARGEST_OUTPUT
-from runbook.rollout.kernels.cell_log import measure_output
+from runbook.rollout.kernels.cell_log import LARGEST_OUTPUT, measure_output
 from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.masking import NotebookSerializer, redact_outputs
 from runbook.rollout.pulse import Pulse

@@ -15,9 +15,7 @@ from traitlets import Instance
 
 from runbook.rollout.kernels.fork_server import ForkServer, Kernel, relevant
 from runbook.rollout.kernels.kernelspecs import KERNEL
-from runbook.rollout.kernels.provisioner import NAME as NAME
 from runbook.rollout.kernels.provisioner import WaitingProvisioner
-from runbook.rollout.kernels.provisioner import is_installed as is_installed
 
 
 class ImpatientClient(AsyncKernelClient):

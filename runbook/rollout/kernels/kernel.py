@@ -17,7 +17,7 @@ from runbook._util import sockets
 from runbook.rollout.kernels import forked_kernels, stopping
 from runbook.rollout.kernels.fork_server import ForkServer
 from runbook.rollout.kernels.kernelspecs import OwnPython
-from runbook.rollout.kernels.provisioner import WaitingProvisioner
+from runbook.rollout.kernels.provisioner import NAME, WaitingProvisioner, is_installed
 
 ARGUMENTS = (
     "--IPKernelApp.exec_lines=import runbook.output; runbook.output.keep_all()",  # so that no output is lost
@@ -95,8 +95,8 @@ class NotebookKernel:
         )
         assert manager.kernel_spec is not None
         is_python = manager.kernel_spec.language == "python"
-        if is_python and self._server is not None and forked_kernels.is_installed():
-            provisioner = {"provisioner_name": forked_kernels.NAME, "config": {"server": self._server}}
+        if is_python and self._server is not None and is_installed():
+            provisioner = {"provisioner_name": NAME, "config": {"server": self._server}}
             manager.kernel_spec.metadata["kernel_provisioner"] = provisioner
             manager.client_factory = forked_kernels.ImpatientClient
         arguments = list(ARGUMENTS) if is_python else []

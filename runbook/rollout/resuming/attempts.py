@@ -17,7 +17,8 @@ from runbook.facts.system import Clock
 from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.difference import with_defaults
-from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.records.history import ChapterHistory, History
+from runbook.records.section_history import SectionHistory
 from runbook.remote.modes import Mode
 from runbook.rollout.loaded import routes_changed
 from runbook.rollout.notebooks import (

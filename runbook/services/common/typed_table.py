@@ -6,8 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from runbook.views.cells import SPAN as SPAN
-from runbook.views.cells import TIME as TIME
+from runbook.views.cells import SPAN, TIME
 from runbook.views.frames import np, pd
 
 Schema = Mapping[str, str]

@@ -26,8 +26,9 @@ from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps.deployments import DeployedApp
-from runbook.services.marathon.definitions import app_id, app_of
+from runbook.services.marathon.definitions import app_of
 from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import placed_tasks
 from runbook.services.mesos.configuration import daemon
 from runbook.services.mesos.flags import SLAVE, flag_source

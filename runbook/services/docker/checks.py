@@ -29,8 +29,8 @@ from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, Daem
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited, RunningContainer
 from runbook.services.marathon.apps.next_start import MissingImage, find_missing_images
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import docker_of
 from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.normal_form import docker_of
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX

@@ -24,7 +24,6 @@ from runbook.facts.containers import (
     RunningContainers,
     running_containers,
 )
-from runbook.facts.docker import SETTINGS as SETTINGS
 from runbook.facts.docker import UNIT, DockerInfo, DockerReport, is_switched_on
 from runbook.facts.files import FileText
 from runbook.facts.processes import TASK_ID
@@ -33,8 +32,7 @@ from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.secrets.logs import list_secrets, mask_log
-from runbook.services.docker.workload import AWAITED, Awaited
-from runbook.services.docker.workload import RunningContainer as RunningContainer
+from runbook.services.docker.workload import AWAITED, Awaited, RunningContainer
 from runbook.steps.containers import TASK_PREFIX
 
 STEADY = 10

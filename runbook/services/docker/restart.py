@@ -18,6 +18,7 @@ from runbook.facts.docker import (
     DAEMON_NAMES,
     DAEMON_WORD,
     LONG_OPTIONS,
+    SETTINGS,
     UNIT,
     DaemonOption,
     daemon_options,
@@ -33,7 +34,6 @@ from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.loaded_file import SettingsFile
 from runbook.services.common.daemon.settings import SettingStates
 from runbook.services.common.daemon.start_script import UNKNOWN
-from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.running import REPORTED
 from runbook.services.docker.settings import DaemonJson, key_of, reads_other_file
 from runbook.steps.services import started_at

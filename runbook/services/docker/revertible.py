@@ -8,9 +8,9 @@ from typing import Any
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
+from runbook.facts.docker import SETTINGS
 from runbook.facts.files import text_of
 from runbook.services.common.daemon.reverting import Revertible
-from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.writing import SHARED_LIST
 

@@ -16,7 +16,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.docker import UNIT, DockerInfo, daemon_options, docker_daemon
+from runbook.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_options, docker_daemon
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, RealPath, text_of
 from runbook.facts.processes import ProcessDetails
@@ -25,7 +25,6 @@ from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.services.common.daemon.settings import SettingStates
-from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.running import REPORTED, settings_in_use
 from runbook.site.declared_rules import why_refused
 from runbook.steps.json_file import merge_patch

@@ -16,7 +16,7 @@ from typing import Any
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
-from runbook.facts.docker import UNIT as UNIT
+from runbook.facts.docker import SETTINGS, UNIT
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -24,7 +24,6 @@ from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
@@ -33,14 +32,14 @@ from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
-from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
+from runbook.services.docker.client import DaemonState, daemon_states
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.upgrade import upgrade_notes
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
 from runbook.services.marathon.apps.images import image_step
-from runbook.services.marathon.definitions import image_of
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.versions.docker_package import installed_docker, storage_driver
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop

@@ -14,6 +14,7 @@ import pandas as pd
 from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.facts import FactAnswer, Found, HostFacts, Unknown
+from runbook.facts.docker import UNIT
 from runbook.facts.images import ListedImage, ListedImages
 from runbook.facts.packages import PackageFiles
 from runbook.facts.units import NO_UNIT, Unit
@@ -27,7 +28,7 @@ from runbook.services.docker.client import (
     problem_of,
     problems,
 )
-from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
+from runbook.services.docker.steps import needed_images, packaged_unit
 from runbook.services.marathon.model import MarathonTask
 from runbook.site import HostParameters, ImageParameters, Site
 from runbook.site.values import with_tag

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from runbook.errors import RunbookError
+from runbook.facts.docker import SETTINGS
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
@@ -19,7 +20,7 @@ from runbook.services.common.daemon.containers import BY_HAND
 from runbook.services.common.http.client import Timeouts
 from runbook.services.docker import steps as docker
 from runbook.services.docker.checks import DockerSnapshot
-from runbook.services.docker.client import SETTINGS, daemon_states
+from runbook.services.docker.client import daemon_states
 from runbook.services.docker.workload import REMEMBER
 from runbook.services.guarding.step import JudgedStep
 from runbook.services.marathon.apps import next_start

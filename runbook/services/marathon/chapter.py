@@ -43,7 +43,8 @@ from runbook.services.marathon.apps.recovery import NOT_COUNTED, CrashDrill, Hos
 from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.daemon import restore_guard, stalls, steps
 from runbook.services.marathon.daemon.checks import Instances, MarathonFramework, StoredState, can_spare
-from runbook.services.marathon.definitions import App, app_from_file, app_id, app_of
+from runbook.services.marathon.definitions import App, app_from_file, app_of
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table, list_apps, placed_tasks, tasks_table
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags

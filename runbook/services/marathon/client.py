@@ -43,7 +43,7 @@ from runbook.errors import (
 from runbook.remote.presence import Presence, presence_of
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon.protection import OPEN, Protection
-from runbook.services.common.deployments import instance_url as instance_url
+from runbook.services.common.deployments import instance_url
 from runbook.services.common.http.client import Answer, Endpoint, HttpClient, Timeouts, join_failures
 from runbook.services.marathon import groups
 from runbook.services.marathon.command_health import health_in_mesos, lacks_results, with_results
@@ -51,9 +51,7 @@ from runbook.services.marathon.definitions import (
     TASKS,
     App,
     AppDifference,
-    app_id,
     body_of,
-    dependencies_of,
     depends_on_version,
     differences,
     dropped_fields,
@@ -63,6 +61,7 @@ from runbook.services.marathon.definitions import (
 )
 from runbook.services.marathon.exchange import AWAIT_ELECTION, ask, not_marathon
 from runbook.services.marathon.model import DEFINITION, MarathonApp
+from runbook.services.marathon.normal_form import app_id, dependencies_of
 from runbook.site import HostParameters, Site
 
 Json = dict[str, Any]

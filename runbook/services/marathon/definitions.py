@@ -38,13 +38,14 @@ from runbook.secrets import MASK, Secret, SecretReference
 from runbook.secrets.recognition import may_have_been_secret
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.normal_form import app_id as app_id
-from runbook.services.marathon.normal_form import dependencies_of as dependencies_of
-from runbook.services.marathon.normal_form import docker_of as docker_of
-from runbook.services.marathon.normal_form import image_of as image_of
-from runbook.services.marathon.normal_form import normal_form
-from runbook.services.marathon.normal_form import port_mappings_of as port_mappings_of
-from runbook.services.marathon.normal_form import volumes_of as volumes_of
+from runbook.services.marathon.normal_form import (
+    app_id,
+    dependencies_of,
+    docker_of,
+    normal_form,
+    port_mappings_of,
+    volumes_of,
+)
 from runbook.site import Site, app_fields, read_app
 from runbook.site.apps import masked_app
 

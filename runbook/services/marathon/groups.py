@@ -15,7 +15,8 @@ from collections.abc import Sequence
 
 from runbook.errors import NotFound
 from runbook.services.common.versions import version_numbers
-from runbook.services.marathon.definitions import App, app_id, as_request, dependencies_of
+from runbook.services.marathon.definitions import App, as_request
+from runbook.services.marathon.normal_form import app_id, dependencies_of
 
 _OLDER_FORMS = {"uris": "fetch", "ports": "portDefinitions"}
 

@@ -12,13 +12,12 @@ from typing import Any
 from runbook._util.wording import plural
 from runbook.errors import NotFound
 from runbook.secrets import mask, mask_data
-from runbook.services.common.typed_table import TIME, Schema, typed_table
+from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.model import MarathonApp, MarathonTask
-from runbook.services.marathon.model import seconds as seconds
+from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
-from runbook.views.cells import flag_cell, to_cells
+from runbook.views.cells import TIME, flag_cell, to_cells
 from runbook.views.frames import pd
 from runbook.views.tables import Table
 

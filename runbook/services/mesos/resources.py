@@ -3,28 +3,8 @@
 from __future__ import annotations
 
 from runbook.site.resources import (
-    Resources,
     Value,
-    parse_attributes,
-    parse_resources,
-    parse_value,
-    resources_of_json,
-    scalar,
-    value_of_json,
 )
-
-__all__ = [
-    "Resources",
-    "Value",
-    "parse_attributes",
-    "parse_resources",
-    "parse_value",
-    "readable",
-    "resources_of_json",
-    "scalar",
-    "show",
-    "value_of_json",
-]
 
 
 def show(value: Value | str) -> str:

@@ -16,10 +16,11 @@ from typing import Any
 
 import msgspec
 
-from runbook.services.common.typed_table import TIME, Schema, typed_table
+from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.mesos.client import State
 from runbook.services.mesos.model import SCALARS, ClusterState, FrameworkRecord, MesosAmounts, SlaveRecord
-from runbook.services.mesos.resources import scalar
+from runbook.site.resources import scalar
+from runbook.views.cells import TIME
 from runbook.views.frames import np, pd
 
 SLAVES: Schema = {

@@ -15,13 +15,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.facts import HostFacts
-from runbook.facts.files import HostFile
+from runbook.facts.paths import HostFile
 from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_source import ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.settings import SECONDS
-from runbook.services.mesos.resources import parse_attributes, parse_resources
+from runbook.site.resources import parse_attributes, parse_resources
 
 COMMON = "/etc/default/mesos"
 """The file of variables that master and slave share."""

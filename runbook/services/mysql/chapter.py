@@ -23,19 +23,18 @@ from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps.recovery import KILL
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, app_id
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql import checks, diagnose, logins, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.deployment import DeployedMySql
-from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, why_untestable
+from runbook.services.mysql.durability import DURABILITY, STEP, DurabilityTest, why_untestable
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
 from runbook.site.mysql_additions import is_published
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
-
-__all__ = ["DURABILITY", "RECOVERY", "MySql"]
 
 _SUSPENDED = "mysql.definition has no instance"
 

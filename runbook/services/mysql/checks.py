@@ -25,10 +25,10 @@ from runbook.remote.ssh.silence import list_silent_hosts
 from runbook.services.common.host_data import SANDBOX
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, app_id, docker_of, volumes_of
-from runbook.services.marathon.model import MarathonTask
-from runbook.services.marathon.normal_form import BRIDGE, normal_form
-from runbook.services.marathon.tables import Task, placed_tasks, seconds
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.model import MarathonTask, seconds
+from runbook.services.marathon.normal_form import BRIDGE, app_id, docker_of, normal_form, volumes_of
+from runbook.services.marathon.tables import Task, placed_tasks
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import UNFINISHED

@@ -16,7 +16,7 @@ from typing import Any
 from runbook._util.wording import first
 from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.items import SqlItem

@@ -21,7 +21,8 @@ from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import SqlItem, encoded
-from runbook.services.mysql.steps import DATA, data_host
+from runbook.services.mysql.steps import data_host
+from runbook.site.mysql_definition import DATA
 
 CLIENT = ("mysql", "mariadb")
 

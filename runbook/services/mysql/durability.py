@@ -18,11 +18,12 @@ from runbook.events import Note, emit_note
 from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.drills import RememberedDrill
 from runbook.services.common.host_data import data_volumes, host_data
@@ -32,15 +33,17 @@ from runbook.services.marathon.apps.drill_kills import note_kill
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.recovery import KILL, NOT_COUNTED, as_reviewed, declare_kill
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import app_id, tied_to
+from runbook.services.marathon.definitions import tied_to
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
 from runbook.services.mysql.client import Account, MySqlSession
 from runbook.services.mysql.host import DataHost, MySqlContainer
-from runbook.services.mysql.steps import DATA, data_host, mysql_app, slave_hostname
+from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.site import Site
 from runbook.site.apps import masked_app
+from runbook.site.mysql_definition import DATA
 
 DURABILITY = "a row outlives the container in which it was written"
 RECOVERY = 180.0

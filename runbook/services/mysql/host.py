@@ -16,7 +16,7 @@ from runbook.facts.images import InspectedImage
 from runbook.facts.processes import TASK_ID, variables
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import is_host_access
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql import data_version
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site

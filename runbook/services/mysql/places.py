@@ -13,7 +13,8 @@ from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import PathStatus
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.definitions import App, app_id, tied_to
+from runbook.services.marathon.definitions import App, tied_to
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.host import DataHost
 

@@ -24,8 +24,9 @@ from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, app_id, hosts_of, image_of, tied_to
+from runbook.services.marathon.definitions import App, hosts_of, tied_to
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id, image_of
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.slave.forecast import slave_states

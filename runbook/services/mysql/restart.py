@@ -7,8 +7,8 @@ from typing import Any
 
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes
 from runbook.services.marathon.apps.data import AppTransition
-from runbook.services.marathon.definitions import App, docker_of, image_of, tied_to, volumes_of
-from runbook.services.marathon.normal_form import upgrade_strategy
+from runbook.services.marathon.definitions import App, tied_to
+from runbook.services.marathon.normal_form import docker_of, image_of, upgrade_strategy, volumes_of
 from runbook.services.versions.table import Refusal, version_of_tag
 from runbook.site import Site
 from runbook.site.mysql_additions import base

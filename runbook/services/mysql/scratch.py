@@ -19,8 +19,9 @@ from runbook.remote.ssh.streams import serving
 from runbook.secrets import Secret, mask
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer, find_data_directory
-from runbook.services.mysql.steps import DATA, data_host
+from runbook.services.mysql.steps import data_host
 from runbook.site import Site
+from runbook.site.mysql_definition import DATA
 
 NAME = "runbook-scratch-mysql"
 START_TIMEOUT = 300.0

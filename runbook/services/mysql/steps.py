@@ -41,17 +41,17 @@ from runbook.remote.ssh.state_directory import state_path
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.images import image_step
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, docker_of, tied_to
+from runbook.services.marathon.definitions import App, tied_to
+from runbook.services.marathon.normal_form import docker_of
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
-from runbook.site.mysql_additions import DIRECTORY as DIRECTORY
-from runbook.site.mysql_additions import SECRETS as SECRETS
-from runbook.site.mysql_additions import binary_log_options as binary_log_options
-from runbook.site.mysql_additions import password_variables, secrets_volume, with_additions
-from runbook.site.mysql_definition import DATA as DATA
-from runbook.site.mysql_definition import PASSWORD as PASSWORD
+from runbook.site.mysql_additions import (
+    DIRECTORY,
+    password_variables,
+    secrets_volume,
+    with_additions,
+)
 from runbook.site.mysql_definition import PASSWORDS, filled
-from runbook.site.mysql_definition import ROOT_PASSWORD as ROOT_PASSWORD
 from runbook.steps import Directory, File
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.permissions import ClosedToOthers

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 import pandas as pd
 
-from runbook.services.marathon.definitions import app_id, field_values
+from runbook.services.marathon.definitions import field_values
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql.checks import ClientAnswer, Placement
 from runbook.services.mysql.client import MySqlCatalog
 from runbook.services.mysql.steps import mysql_app

@@ -28,7 +28,8 @@ from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
 from runbook.services.common.rules.log import errors_among, recent_lines
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.definitions import app_id, app_of
+from runbook.services.marathon.definitions import app_of
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import answering_client, declared_instances
 from runbook.services.marathon.rules.daemon import MarathonDaemon
 from runbook.services.mesos.master.chapter import MesosMasters

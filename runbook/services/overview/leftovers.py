@@ -20,9 +20,10 @@ from runbook.facts import FactUnknown, Found, HostFacts, Unknown
 from runbook.facts.containers import AllContainers
 from runbook.facts.daemons import main_pid
 from runbook.facts.disks import QuickUsage
-from runbook.facts.files import FileText, FileTree, HostFile, PathStatus, RealPath, text_of
+from runbook.facts.files import FileText, FileTree, PathStatus, RealPath, text_of
 from runbook.facts.options import parse_flags
 from runbook.facts.packages import ChangedFiles, InstalledPackage
+from runbook.facts.paths import HostFile
 from runbook.facts.processes import Process, WorkingDirectories
 from runbook.remote.hosts import Hosts
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE

@@ -11,7 +11,7 @@ from runbook.causes import ClusterReading, Kind
 from runbook.errors import EndpointTimeout, RunbookError, SecretError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.secrets import mask_message
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql.rules.app_hosts import from_slave
 from runbook.services.mysql.rules.clients import PASSWORD, ServerState, judge, published_port, server_state
 from runbook.services.mysql.rules.server import deployed

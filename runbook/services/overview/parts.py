@@ -14,8 +14,8 @@ from runbook.secrets import mask
 from runbook.services.marathon.apps.completeness import app_state, has_just_failed
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.daemon.framework import FrameworkStanding
-from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
 from runbook.services.mesos.election import MasterView, judge_masters
 from runbook.services.mesos.host_names import host_names

@@ -27,16 +27,15 @@ from runbook.causes.diagnosis import Diagnosis, find_causes
 from runbook.causes.reading import PATIENCE
 from runbook.findings import DEAD_HOST_ID, Severity
 from runbook.remote.ssh import time_limits
-from runbook.services.overview.parts import NAMED as NAMED
-from runbook.services.overview.parts import WELL as WELL
-from runbook.services.overview.parts import PartStatus as PartStatus
-from runbook.services.overview.parts import apps_status as apps_status
-from runbook.services.overview.parts import ask_marathon, ask_mesos, ask_registry, ask_zookeeper, list_task_hosts
-from runbook.services.overview.parts import framework_problem as framework_problem
-from runbook.services.overview.parts import marathon_status as marathon_status
-from runbook.services.overview.parts import masters_status as masters_status
-from runbook.services.overview.parts import slaves_status as slaves_status
-from runbook.services.overview.parts import zookeeper_status as zookeeper_status
+from runbook.services.overview.parts import (
+    NAMED,
+    PartStatus,
+    ask_marathon,
+    ask_mesos,
+    ask_registry,
+    ask_zookeeper,
+    list_task_hosts,
+)
 from runbook.site import Role, Site
 
 if TYPE_CHECKING:

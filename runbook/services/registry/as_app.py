@@ -6,7 +6,8 @@ Source: 'Configuring a registry' of docker/distribution.
 from __future__ import annotations
 
 from runbook.services.common.host_data import data_volumes
-from runbook.services.marathon.definitions import App, image_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry.location import STORAGE
 from runbook.steps.images import repository
 

@@ -26,6 +26,7 @@ from runbook.facts.images import InspectedImage
 from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.gates.limit import ProposedChange
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import NOT_SELECTED, Mode, Status
@@ -33,7 +34,7 @@ from runbook.remote.probes import values
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.routes import route_note
-from runbook.remote.ssh.shell import MAIN, decoded, heredoc, quote
+from runbook.remote.ssh.shell import decoded, heredoc, quote
 from runbook.remote.ssh.silence import list_silent_hosts
 from runbook.secrets import mask
 from runbook.services.registry import trust

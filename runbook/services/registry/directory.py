@@ -13,13 +13,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from runbook._util.pipes import pipeline
 from runbook.errors import BecomeFailed, HostUnreachable, ServiceError, StepFailed, UnexpectedAnswer
 from runbook.events import emit_progress
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.ssh.full_disks import find_full_disk
 from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import pipeline, quote
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.services.common.http.client import Answer
 from runbook.services.registry.client import Registry

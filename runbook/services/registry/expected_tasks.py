@@ -13,8 +13,9 @@ from runbook.errors import ServiceError
 from runbook.services.docker.workload import Workload
 from runbook.services.marathon.apps.completeness import is_rolled_out
 from runbook.services.marathon.apps.listing import AppListing
-from runbook.services.marathon.definitions import App, app_id, app_of, image_of
+from runbook.services.marathon.definitions import App, app_of
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id, image_of
 from runbook.services.mysql.steps import mysql_app, slave_hostname
 from runbook.site import HostParameters, Site
 from runbook.site.app_chapters import own_apps

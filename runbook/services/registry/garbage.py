@@ -24,20 +24,23 @@ from typing import ClassVar, NamedTuple
 import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
+from runbook._util.pipes import pipeline
 from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import Note, emit_note
+from runbook.facts.lines import facts
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import plan_alone
 from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import READ_ONLY_HINT
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.ssh.heartbeat import BEATING
-from runbook.remote.ssh.shell import MAIN, facts, pipeline, quote
+from runbook.remote.ssh.shell import quote
 from runbook.rollout import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
@@ -48,7 +51,6 @@ from runbook.services.registry.location import CONFIG, RegistrySettings
 from runbook.services.registry.manifests import Descriptor
 from runbook.services.registry.names import image_reference
 from runbook.services.registry.needed import NeededContent
-from runbook.services.registry.needed import find_conflict as find_conflict
 from runbook.services.registry.steps import container
 from runbook.site import Site
 from runbook.steps.api import ApiStep

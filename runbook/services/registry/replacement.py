@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from runbook._util.pipes import pipeline
 from runbook.errors import StepFailed
 from runbook.facts import Found, HostFacts
 from runbook.facts.container_files import EditedPaths, RegistryFiles
@@ -16,7 +17,7 @@ from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.files import PathStatus, RealPath
 from runbook.remote.engine.change import Change
-from runbook.remote.ssh.shell import pipeline, quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables

@@ -26,7 +26,7 @@ from runbook._util.hashing import sha256
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts import Found, HostFacts
 from runbook.facts.containers import InspectedContainer
-from runbook.facts.docker import DockerInfo
+from runbook.facts.docker import SETTINGS, UNIT, DockerInfo
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, PathStatus
 from runbook.remote.diff import before_after
@@ -40,18 +40,19 @@ from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import restart as docker_restart
 from runbook.services.docker import steps as docker_steps
-from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.workload import REMEMBER, Workload
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.expected_tasks import ExpectedTasks
-from runbook.services.registry.location import CONFIG as CONFIG
-from runbook.services.registry.location import STORAGE as STORAGE
-from runbook.services.registry.replacement import CERTIFICATE_FILE as CERTIFICATE_FILE
-from runbook.services.registry.replacement import DELETE_ENABLED as DELETE_ENABLED
-from runbook.services.registry.replacement import FILES as FILES
-from runbook.services.registry.replacement import READ_ONLY as READ_ONLY
-from runbook.services.registry.replacement import TLS, USERS
-from runbook.services.registry.replacement import RegistryContainer as RegistryContainer
+from runbook.services.registry.location import STORAGE
+from runbook.services.registry.replacement import (
+    CERTIFICATE_FILE,
+    DELETE_ENABLED,
+    FILES,
+    READ_ONLY,
+    TLS,
+    USERS,
+    RegistryContainer,
+)
 from runbook.services.registry.trust import (
     CERTIFICATES,
     DROPIN,
@@ -382,7 +383,7 @@ def dropin_content(command: str, entries: Iterable[str]) -> str:
 def docker_service(site: Site, address: str, trust: Trust) -> DockerWithTrust:
     """Return the step for Docker's service, which must trust the registry at `address` as required."""
     return DockerWithTrust(
-        docker_steps.UNIT,
+        UNIT,
         enabled=None,
         restart_if_newer=(SETTINGS, DROPIN, _DROPIN_DIRECTORY),  # the directory changes if a drop-in is removed
         gate=docker_steps.RESTART if trust.stopped else None,

@@ -14,11 +14,11 @@ from typing import Any
 
 from runbook._util.wording import size
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
-from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
+from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifest
 from runbook.services.registry.names import ImageName
-from runbook.views.cells import Cell, span_cell, time_cell, to_cells
+from runbook.views.cells import SPAN, TIME, Cell, span_cell, time_cell, to_cells
 from runbook.views.frames import pd
 
 _DAMAGED = (NotFound, DigestMismatch, UnexpectedAnswer)

@@ -25,12 +25,12 @@ import pandas as pd
 
 from runbook._util.hashing import sha256
 from runbook.facts import HostFacts, Unknown
-from runbook.facts.docker import DockerInfo, daemon_json, daemon_options
+from runbook.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options
 from runbook.facts.files import FileDigest, FileText, text_of
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.unit_file import assignments, service_lines, split_words
 from runbook.services.common.versions import version_numbers
-from runbook.services.docker.client import SETTINGS, DaemonState
+from runbook.services.docker.client import DaemonState
 from runbook.services.docker.restart import QUERY
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site

@@ -14,8 +14,8 @@ from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.docker.client import daemon_states
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import image_of
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry.names import ImageName, is_repository, is_tag
 from runbook.site import Site
 

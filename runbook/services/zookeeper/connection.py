@@ -9,7 +9,7 @@ from runbook.facts.files import text_of
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import connection_file
-from runbook.services.common.daemon.flags import ZK_FILE, FlagSource
+from runbook.services.common.daemon.flag_source import ZK_FILE, FlagSource
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.znodes import is_other, refusal_of_move
 from runbook.services.marathon.daemon import steps as marathon

@@ -20,12 +20,14 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
+from runbook._util.pipes import pipeline
 from runbook._util.wording import first
 from runbook.facts import HostFacts
-from runbook.facts.files import DirectoryEntries, FileText, HostFile, PathStatus, text_of
+from runbook.facts.files import DirectoryEntries, FileText, PathStatus, text_of
+from runbook.facts.paths import HostFile
 from runbook.facts.users import DeniedPaths, UserName, reader_name
 from runbook.findings import Finding
-from runbook.remote.ssh.shell import pipeline, quote
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, entries, is_directory

@@ -18,7 +18,8 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.ssh.shell import MAIN, heredoc, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component

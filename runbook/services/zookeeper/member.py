@@ -17,8 +17,9 @@ from functools import cached_property
 
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries, FileText, FileTree, HostFile, PathStatus, RealPath, text_of
+from runbook.facts.files import DirectoryEntries, FileText, FileTree, PathStatus, RealPath, text_of
 from runbook.facts.names import resolved_names
+from runbook.facts.paths import HostFile
 from runbook.facts.processes import CommandLines, Process, ProcessDetails
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.facts.users import reader_name

@@ -18,20 +18,16 @@ from runbook.services.zookeeper import boot, process
 from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
     PROCESS,
+    myid_path,
     pid_file,
     server_lines,
     zoo_cfg_path,
 )
-from runbook.services.zookeeper.config import myid_path as myid_path
-from runbook.services.zookeeper.daemon import WRITTEN_TOGETHER as WRITTEN_TOGETHER
-from runbook.services.zookeeper.daemon import ManagedMember
-from runbook.services.zookeeper.daemon import MemberService as MemberService
+from runbook.services.zookeeper.daemon import ManagedMember, MemberService
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.process import UNIT_FILE
-from runbook.services.zookeeper.running import RunningMember as RunningMember
-from runbook.services.zookeeper.running import RunningSettings as RunningSettings
-from runbook.services.zookeeper.running import refuse_split as refuse_split
+from runbook.services.zookeeper.running import RunningSettings
 from runbook.services.zookeeper.writing import DeclaredKeys, Settings
 from runbook.site import HostParameters, Site
 from runbook.steps import File

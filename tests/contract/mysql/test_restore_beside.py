@@ -18,7 +18,7 @@ from runbook.operations.backup.database.beside import DatabaseBeside
 from runbook.operations.backup.database.saved import SavedDatabase
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.mysql import binary_log
-from runbook.services.mysql.steps import binary_log_options
+from runbook.site.mysql_additions import binary_log_options
 from runbook.store import Backup
 from tests.support import guide
 from tests.support.programs.mysql_bench import ROOT, Bench

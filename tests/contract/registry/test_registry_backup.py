@@ -25,7 +25,7 @@ from runbook.services.registry import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.manifests import SCHEMA1_SIGNED
 from runbook.services.registry.names import ImageName
-from runbook.services.registry.steps import READ_ONLY
+from runbook.services.registry.replacement import READ_ONLY
 from runbook.store import Recipients, Store
 from tests.support.hosts import loopback as fleet
 from tests.support.programs.registry import (

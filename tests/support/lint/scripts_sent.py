@@ -119,6 +119,7 @@ from runbook.services.registry_web import steps as web_steps
 from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import boot as zookeeper_boot
 from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.install import Installation, installation
 from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
@@ -206,7 +207,7 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield from connection_file(site)
     yield from zookeeper.settings(site)
     yield from installation(site)
-    yield zookeeper.MemberService("zookeeper", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar")
+    yield MemberService("zookeeper", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar")
     yield from zookeeper.with_unit(site, zookeeper.service(site))
     yield replace(zookeeper.service(site), running=False)
     yield from mesos_steps.install(site)

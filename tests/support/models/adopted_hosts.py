@@ -16,8 +16,7 @@ from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.definitions import App
 from runbook.services.mesos.flags import MASTER, SLAVE, master_flags, slave_flags
 from runbook.services.mysql.steps import mysql_app
-from runbook.services.registry.location import CONFIG
-from runbook.services.registry.steps import STORAGE
+from runbook.services.registry.location import CONFIG, STORAGE
 from runbook.services.syslog.steps import rules
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import HostParameters, Site

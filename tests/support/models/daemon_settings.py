@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.desired import seen_from
-from runbook.services.common.daemon.flag_source import Edit
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import Edit, FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import unless_refused
 from runbook.services.common.daemon.writing import edits_for
 from runbook.services.marathon.daemon import steps as marathon

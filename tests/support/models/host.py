@@ -18,7 +18,6 @@ from runbook.facts.files import (
     FileEnds,
     FileText,
     FileTree,
-    HostFile,
     IsShellScript,
     PathStatus,
     RealPath,
@@ -27,6 +26,7 @@ from runbook.facts.files import (
 from runbook.facts.firewall import FilterRules
 from runbook.facts.listeners import ListeningSocket, ListeningSockets
 from runbook.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles, PackageVersion
+from runbook.facts.paths import HostFile
 from runbook.facts.processes import (
     CommandLines,
     Environments,

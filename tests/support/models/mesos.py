@@ -10,8 +10,8 @@ from runbook.facts import Unknown
 from runbook.facts.containers import ContainerDetails, InspectedContainer, ListedContainer, RunningContainers
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import HostFile
 from runbook.facts.logs import JournalLines, LogLines, MatchingLines
+from runbook.facts.paths import HostFile
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, ProgramPath
 from runbook.services.mesos.slave.reset import latest_path
 from tests.support.models.daemons import start, write_unit

@@ -28,7 +28,8 @@ from runbook.fleet.transfer import RecordStore
 from runbook.records import closing, files, record, signatures, verification
 from runbook.records.statement import PROVENANCE
 from runbook.remote.modes import Mode
-from runbook.services.overview.status import ClusterStatus, PartStatus
+from runbook.services.overview.parts import PartStatus
+from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
 from runbook.workspace import layout
 from tests.support.running.fleet_commands import machine, tls_options

@@ -24,8 +24,7 @@ from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.model import ClusterState
 from runbook.services.overview import parts as cluster_status
-from runbook.services.overview.status import (
-    ClusterStatus,
+from runbook.services.overview.parts import (
     apps_status,
     framework_problem,
     marathon_status,
@@ -33,6 +32,7 @@ from runbook.services.overview.status import (
     slaves_status,
     zookeeper_status,
 )
+from runbook.services.overview.status import ClusterStatus
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site

@@ -13,7 +13,8 @@ import pytest
 
 from runbook import chapters
 from runbook.findings import Finding, Findings
-from runbook.records.history import ChapterHistory, SectionHistory
+from runbook.records.history import ChapterHistory
+from runbook.records.section_history import SectionHistory
 from runbook.records.summary import Summary
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.modes import Mode, Status

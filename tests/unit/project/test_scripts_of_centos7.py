@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote.ssh.shell import pipeline
+from runbook._util.pipes import pipeline
 from tests.support.hosts.local import SHELLS
 from tests.support.lint.centos7 import RULES, TABLE, ScriptError, commands, plain_pipes, violations
 from tests.support.lint.scripts_sent import (

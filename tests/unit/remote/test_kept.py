@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from runbook.facts.lines import facts
 from runbook.outcomes import of_event
 from runbook.remote.engine.change import Change
 from runbook.remote.modes import Mode, Status
-from runbook.remote.ssh.shell import facts
 from runbook.steps import Command
 from runbook.steps.units import ReportOnlyStep
 from tests.support.hosts.loopback import Fleet

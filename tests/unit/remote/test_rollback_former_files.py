@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from runbook.facts import Found, HostFacts, Missing
-from runbook.facts.files import FileDigest, HostFile
+from runbook.facts.files import FileDigest
+from runbook.facts.paths import HostFile
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.former_files import FormerFile, KeptFile, WriteTrace, keeping, read_trace, signature
 from runbook.remote.ssh.state_directory import state_path

@@ -12,13 +12,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from runbook.errors import StepFailed
+from runbook.facts.lines import facts
 from runbook.remote.ssh.shell import (
     Frame,
     Piece,
     Transcript,
     TranscriptReader,
     compose,
-    facts,
     heredoc,
     new_marker,
     question,

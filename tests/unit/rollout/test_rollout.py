@@ -18,7 +18,7 @@ from runbook.errors import LockHeld, RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
 from runbook.rollout import run
-from runbook.rollout.interrupting import stop_on_signals
+from runbook.rollout.interrupting import CLOSING, Interrupted, stop_on_signals
 from runbook.rollout.kernels import engine
 from runbook.rollout.locks import lock_files
 from runbook.rollout.locks.holder import Holder
@@ -393,11 +393,11 @@ def test_second_signal_is_answered_and_does_not_interrupt_closing(
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # the background jobs of a shell ignore it
     request.addfinalizer(lambda: signal.signal(signal.SIGINT, handler))
     with stop_on_signals():
-        with pytest.raises(run.Interrupted, match="interrupted by SIGINT"):
+        with pytest.raises(Interrupted, match="interrupted by SIGINT"):
             os.kill(os.getpid(), signal.SIGINT)
         for number in (signal.SIGINT, signal.SIGTERM):
             os.kill(os.getpid(), number)
-    assert capfd.readouterr().err == run.CLOSING * 2
+    assert capfd.readouterr().err == CLOSING * 2
 
 
 def test_signals_that_the_parent_ignores_stay_ignored() -> None:
@@ -405,7 +405,7 @@ def test_signals_that_the_parent_ignores_stay_ignored() -> None:
     try:
         with stop_on_signals():
             os.kill(os.getpid(), signal.SIGHUP)
-            with pytest.raises(run.Interrupted, match="interrupted by SIGTERM"):
+            with pytest.raises(Interrupted, match="interrupted by SIGTERM"):
                 os.kill(os.getpid(), signal.SIGTERM)
         assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
     finally:

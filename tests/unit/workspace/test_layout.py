@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from runbook._util.paths import MANIFEST
 from runbook.cli import main
 from runbook.errors import ParameterError, RunbookError
 from runbook.site import Site
@@ -80,10 +81,10 @@ def test_upgrade_keeps_what_the_user_changed(tmp_path: Path) -> None:
     assert layout.upgrade(tmp_path) == []  # this version has no newer notebooks
     assert changed.read_text() == "my notes"
 
-    manifest = json.loads((tmp_path / layout.MANIFEST).read_text())  # as if an older version had been installed
+    manifest = json.loads((tmp_path / MANIFEST).read_text())  # as if an older version had been installed
     old.write_text("old")
     manifest["files"] |= {"notebooks/01_zookeeper.ipynb": "0" * 64, "notebooks/05_docker.ipynb": layout.sha256(b"old")}
-    (tmp_path / layout.MANIFEST).write_text(json.dumps(manifest))
+    (tmp_path / MANIFEST).write_text(json.dumps(manifest))
     (note,) = layout.upgrade(tmp_path)
     assert note == f"{changed}: you changed this file; your version is changed-01_zookeeper.ipynb"
     assert changed.read_bytes() == newest

@@ -21,10 +21,12 @@ from runbook.records import notebook_outputs, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Journal
 from runbook.remote.modes import Mode
+from runbook.rollout.parameter_cells import with_values
 from runbook.rollout.recording import Recording
 from runbook.running.run import ChapterRun
 from runbook.secrets import register
-from runbook.services.overview.status import ClusterStatus, PartStatus
+from runbook.services.overview.parts import PartStatus
+from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
 from runbook.workspace import copies, settings, state
 from runbook.workspace.server import serve
@@ -142,7 +144,7 @@ def test_entries_of_chapters_that_are_open_at_once_are_kept_apart(tmp_path: Path
 
 def test_parameters_are_filled_in_and_comments_stay() -> None:
     source = 'site_file = "parameters/lab.yml"  # é, the cluster\nmode = (\n    "plan"\n)\napprove_all = False'
-    assert copies.with_values(source, {"site_file": "/a/b.yml", "mode": "apply", "active_checks": True}) == (
+    assert with_values(source, {"site_file": "/a/b.yml", "mode": "apply", "active_checks": True}) == (
         "site_file = '/a/b.yml'  # é, the cluster\nmode = (\n    'apply'\n)\napprove_all = False"
     )
 

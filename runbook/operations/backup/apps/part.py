@@ -48,15 +48,9 @@ from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.client import Json, Marathon
-from runbook.services.marathon.definitions import (
-    STATE,
-    App,
-    dependencies_of,
-    docker_of,
-    field_values,
-    without_fields,
-)
+from runbook.services.marathon.definitions import STATE, App, field_values, without_fields
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import dependencies_of, docker_of
 from runbook.services.mysql.places import directories_of
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter

@@ -25,15 +25,8 @@ from runbook.services.marathon.apps.own_apps import NAMED
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.validity import refusals
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import (
-    App,
-    differences,
-    image_of,
-    minor_version,
-    tied_to,
-    update_of,
-    without_fields,
-)
+from runbook.services.marathon.definitions import App, differences, minor_version, tied_to, update_of, without_fields
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import manifest_tree, stored_blobs
 from runbook.services.registry.names import ImageName

@@ -9,7 +9,8 @@ from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
 from itertools import count
 
-from runbook.services.marathon.definitions import App, port_mappings_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import port_mappings_of
 
 
 def holders(apps: Iterable[App]) -> dict[int, str]:

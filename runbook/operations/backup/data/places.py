@@ -20,7 +20,7 @@ from runbook.facts.users import HomeDirectory
 from runbook.remote.engine.step import check_path
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.host_data import is_host_access
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.site import Site
 
 _DOCKER_ROOT = "/var/lib/docker"

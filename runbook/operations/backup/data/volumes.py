@@ -22,7 +22,8 @@ from runbook.facts.host import HostFacts
 from runbook.operations.backup.data.directory import AppDirectory
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.definitions import App, docker_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import docker_of
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.store import Backup

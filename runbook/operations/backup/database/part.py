@@ -15,7 +15,7 @@ from runbook.facts.fact import Found
 from runbook.operations.backup.archives import ARCHIVE_ERRORS
 from runbook.operations.backup.configuration import known_paths
 from runbook.operations.backup.database.holding import HeldSaver, HeldTables
-from runbook.operations.backup.database.plan import RESTORE_DATABASE, DatabaseComparison, DatabasePlan, selected
+from runbook.operations.backup.database.plan import DatabaseComparison, DatabasePlan, selected
 from runbook.operations.backup.database.reading import ItemReader
 from runbook.operations.backup.database.restoring import DatabaseRestore
 from runbook.operations.backup.database.saved import ACCOUNTS, CATALOG, DUMP, SavedDatabase
@@ -37,10 +37,8 @@ from runbook.services.mysql.leftovers import RestoreLeftovers
 from runbook.services.mysql.locks import VANISHED, blocked, look_for_locks, try_locks
 from runbook.services.mysql.references import orphan_count
 from runbook.services.mysql.scratch import scratch_server
-from runbook.services.mysql.steps import DATA
+from runbook.site.mysql_definition import DATA
 from runbook.store import Backup, BackupWriter
-
-__all__ = ["ACCOUNTS", "DUMP", "RESTORE_DATABASE", "DatabasePart", "DatabasePlan"]
 
 _MARGIN = 1.25
 """The factor between the estimated size of tables and the disk space that is asked for."""

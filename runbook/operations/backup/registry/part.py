@@ -29,7 +29,7 @@ from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.services.registry.inventory import RegistryInventory
 from runbook.services.registry.manifests import stored_blobs
 from runbook.services.registry.names import ImageName
-from runbook.services.registry.steps import READ_ONLY
+from runbook.services.registry.replacement import READ_ONLY
 from runbook.services.registry.usage import images_from
 from runbook.steps.containers import RECREATE
 from runbook.store import Backup, BackupWriter

@@ -17,8 +17,9 @@ from runbook.outcomes import Outcome
 from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.history import NO_END, ChapterHistory, SectionHistory
+from runbook.records.history import NO_END, ChapterHistory
 from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
 from runbook.remote.modes import Mode, Status
 from runbook.views.excerpts import SHORT, evidence
 

@@ -17,7 +17,8 @@ from runbook.facts.contained import STARTS_CONTAINER, contained_processes, may_h
 from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
 from runbook.facts.daemons import DAEMON_PROCESSES, SANDBOX, daemon_processes
 from runbook.facts.docker import UNIT as DOCKER
-from runbook.facts.files import FileText, FileTree, HostFile, PathStatus, text_of
+from runbook.facts.files import FileText, FileTree, PathStatus, text_of
+from runbook.facts.paths import HostFile
 from runbook.facts.processes import ProcessDetails
 from runbook.facts.units import Unit
 from runbook.remote.hosts import Hosts

@@ -9,8 +9,9 @@ from dataclasses import dataclass, field
 from runbook.facts import HostFacts
 from runbook.facts.daemons import daemon_processes, main_pid
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileTree, HostFile
+from runbook.facts.files import FileTree
 from runbook.facts.options import parse_flags
+from runbook.facts.paths import HostFile
 from runbook.facts.processes import Processes
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.change import Change

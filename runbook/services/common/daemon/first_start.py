@@ -7,7 +7,8 @@ from collections.abc import Callable
 from runbook.facts import HostFacts
 from runbook.facts.units import Unit
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.site import Role
 

@@ -13,7 +13,7 @@ from runbook.facts.files import FileText, FileTree, text_of
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.ssh.shell import quote
-from runbook.services.common.daemon.flags import FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.launch import Launch
 from runbook.steps.files import put_away
 

@@ -14,8 +14,9 @@ from typing import ClassVar
 
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree, HostFile, IsShellScript
+from runbook.facts.files import FileText, FileTree, IsShellScript
 from runbook.facts.options import parse_options
+from runbook.facts.paths import HostFile
 from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery

@@ -21,10 +21,7 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.flag_source import ZK_FILE as ZK_FILE
-from runbook.services.common.daemon.flag_source import ConfiguredFlag as ConfiguredFlag
-from runbook.services.common.daemon.flag_source import Edit, is_variable
-from runbook.services.common.daemon.flag_source import FlagSource as FlagSource
+from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.settings import DesiredSettings, SettingStates
 from runbook.services.common.daemon.start_script import UNKNOWN

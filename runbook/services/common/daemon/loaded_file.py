@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from runbook.facts import HostFacts
-from runbook.facts.files import DirectoryEntries, FileText, HostFile
+from runbook.facts.files import DirectoryEntries, FileText
+from runbook.facts.paths import HostFile
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.site.declared import DaemonRole

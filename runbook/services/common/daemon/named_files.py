@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts
-from runbook.facts.files import DirectoryEntries, FileText, HostFile
+from runbook.facts.files import DirectoryEntries, FileText
+from runbook.facts.paths import HostFile
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.unit_file import included
 

@@ -21,7 +21,8 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import Step
 from runbook.secrets import Secret, SecretReference
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.zk_url import DIGEST
 from runbook.services.common.http.client import Endpoint, Timeouts

@@ -17,23 +17,25 @@ from dataclasses import dataclass, field, replace
 from runbook._util.wording import plural
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import HostFile, PathStatus
+from runbook.facts.files import PathStatus
 from runbook.facts.packages import InstalledPackage, OwningPackage
+from runbook.facts.paths import HostFile
 from runbook.facts.system import Clock
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING
-from runbook.remote.ssh.shell import MAIN, heredoc, quote
+from runbook.remote.executions.execution import MAIN
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.costs import (
     Cost,
     add_cost_gates,
     add_foreign_gate,
     cost_of,
 )
-from runbook.services.common.daemon.flag_source import Edit
-from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
+from runbook.services.common.daemon.flag_source import ZK_FILE, Edit, FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.restart import (
     RestartReasons,

@@ -21,7 +21,8 @@ from dataclasses import dataclass, replace
 from runbook._util.wording import first, plural
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import same_znode, znode_path
 from runbook.services.common.daemon.start_script import UNKNOWN

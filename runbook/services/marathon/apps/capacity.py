@@ -23,8 +23,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import minor_version
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.mesos.model import SCALARS, MesosAmounts, SlaveRecord
-from runbook.services.mesos.resources import scalar
 from runbook.site.ports import PortRanges
+from runbook.site.resources import scalar
 
 _NO_TEXT = re.compile(r"-?[0-9]+(?:\.[0-9]+)?|\[.*\]")
 """The values of attributes that Mesos stores as a number or as ranges."""

@@ -13,10 +13,11 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.ssh.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.http.client import Endpoint, Timeouts
-from runbook.services.marathon.apps.diagnose import explain_app, slaves_of
+from runbook.services.marathon.apps.diagnose import explain_app
+from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.views.frames import pd

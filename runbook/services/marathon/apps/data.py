@@ -20,8 +20,9 @@ from runbook.remote.engine.change import Change
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.marathon.apps.image_volumes import find_image_volumes
 from runbook.services.marathon.apps.next_start import require_image_at_start, require_images
-from runbook.services.marathon.definitions import App, app_id, differences
+from runbook.services.marathon.definitions import App, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.normal_form import app_id
 from runbook.site import Site
 from runbook.views.frames import pd
 

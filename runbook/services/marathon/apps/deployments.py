@@ -33,7 +33,8 @@ from runbook.secrets import mask, names_of_secrets, references
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.apps.data import AppTransition, fingerprint, guarded
-from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock, slaves_of
+from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock
+from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.replacing import (
     REPLACE,
@@ -52,7 +53,6 @@ from runbook.services.marathon.definitions import (
     TASKS,
     App,
     AppDifference,
-    app_id,
     app_of,
     body_of,
     field_values,
@@ -60,6 +60,7 @@ from runbook.services.marathon.definitions import (
     without_fields,
 )
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import named_tasks
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site

@@ -18,13 +18,11 @@ from runbook.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.apps.fit import slaves_of as slaves_of
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.waiting import explain_waiting
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import app_id
-from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
-from runbook.services.marathon.tables import seconds
+from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.task_failures import BOARD, LOST, explain_failure
 
 LONG_DELAY = 60

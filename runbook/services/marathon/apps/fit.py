@@ -5,7 +5,6 @@ from __future__ import annotations
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.normal_form import host_ports as host_ports
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site

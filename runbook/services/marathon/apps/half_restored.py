@@ -12,8 +12,9 @@ from runbook.errors import LoginRefused, SecretError, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, app_id
+from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import with_host_names
 from runbook.services.mysql.client import Account, MySqlServer
 from runbook.services.mysql.items import UNFINISHED

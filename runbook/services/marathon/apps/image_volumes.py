@@ -15,8 +15,8 @@ from runbook.facts.files import DirectoryEntries
 from runbook.facts.processes import TASK_ID
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import ANONYMOUS_NAME, DataVolume, Storage
-from runbook.services.marathon.definitions import docker_of
 from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.normal_form import docker_of
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 

@@ -15,7 +15,8 @@ from runbook.remote.engine.change import Change
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.data import RESTART_STATEFUL
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, image_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import image_of
 from runbook.services.versions import images
 from runbook.site import Site
 from runbook.site.values import with_tag

@@ -6,7 +6,8 @@ from functools import cached_property
 
 from runbook.errors import ServiceError
 from runbook.services.marathon.client import Json, Marathon
-from runbook.services.marathon.definitions import App, app_id
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import app_id
 
 
 class AppListing(Marathon):

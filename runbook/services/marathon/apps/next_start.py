@@ -21,8 +21,8 @@ from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.apps.capacity import Shortage
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import docker_of
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import docker_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.registry.client import Registry
 from runbook.services.registry.names import ImageName, is_digest, is_repository, is_tag

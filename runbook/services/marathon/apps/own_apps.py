@@ -33,7 +33,8 @@ from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, AppDifference, app_id, app_of
+from runbook.services.marathon.definitions import App, AppDifference, app_of
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table
 from runbook.site import Site
 from runbook.steps import api

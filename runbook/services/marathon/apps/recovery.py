@@ -23,19 +23,22 @@ import pandas as pd
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
 from runbook.errors import StepFailed
+from runbook.facts.lines import facts
 from runbook.remote.active_checks import ActiveCheck
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import MAIN, facts, quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.drill_kills import note_kill
-from runbook.services.marathon.definitions import App, app_id, app_of_task, docker_of
+from runbook.services.marathon.definitions import App, app_of_task
 from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
+from runbook.services.marathon.normal_form import app_id, docker_of
 from runbook.services.marathon.tables import Task, task_place
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState

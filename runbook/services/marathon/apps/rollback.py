@@ -11,7 +11,8 @@ from runbook.services.common.host_data import data_volumes
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.unserving import list_unserving
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, docker_of
+from runbook.services.marathon.definitions import App
+from runbook.services.marathon.normal_form import docker_of
 
 
 def rollback_transitions(marathon: Marathon, deployment: Mapping[str, Any]) -> list[AppTransition]:

@@ -19,8 +19,9 @@ from runbook.services.marathon.apps.data import AppTransition, SharedVolume
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.constraints import Constraint
-from runbook.services.marathon.definitions import App, app_id, app_of
+from runbook.services.marathon.definitions import App, app_of
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 

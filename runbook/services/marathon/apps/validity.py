@@ -16,16 +16,8 @@ from typing import Any
 
 from runbook.errors import AppInvalid
 from runbook.secrets import is_reference, names_of_secrets
-from runbook.services.marathon.definitions import (
-    App,
-    app_id,
-    as_request,
-    differences,
-    docker_of,
-    minor_version,
-    volumes_of,
-)
-from runbook.services.marathon.normal_form import port_definitions, upgrade_strategy
+from runbook.services.marathon.definitions import App, as_request, differences, minor_version
+from runbook.services.marathon.normal_form import app_id, docker_of, port_definitions, upgrade_strategy, volumes_of
 
 _PROTOCOLS = ("HTTP", "HTTPS", "TCP", "COMMAND")
 _OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE")

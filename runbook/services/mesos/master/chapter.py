@@ -19,7 +19,8 @@ from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.drift import OwnUnit
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.daemon.reverting import name_leftover
 from runbook.services.common.sections import if_available, selected_for, unavailable

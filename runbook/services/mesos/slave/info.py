@@ -22,17 +22,17 @@ from typing import Any, ClassVar
 from runbook.facts import HostFacts
 from runbook.facts.disks import Disk
 from runbook.facts.system import Capacity
-from runbook.services.mesos.resources import (
+from runbook.services.mesos.resources import show
+from runbook.site.ports import PortRanges
+from runbook.site.resources import (
     Resources,
     Value,
     parse_attributes,
     parse_resources,
     resources_of_json,
     scalar,
-    show,
     value_of_json,
 )
-from runbook.site.ports import PortRanges
 
 DEFAULT_PORT = 5051
 DEFAULT_PORTS = PortRanges([(31000, 32000)])

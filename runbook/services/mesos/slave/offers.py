@@ -21,12 +21,12 @@ from runbook.services.mesos.flags import (
     slave_warnings,
 )
 from runbook.services.mesos.model import SlaveRecord
-from runbook.services.mesos.resources import parse_attributes
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.forecast import slave_states
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.site.ports import PortRanges
+from runbook.site.resources import parse_attributes
 
 
 def offered(site: Site, hosts: Hosts) -> CheckOutcome:

@@ -16,8 +16,9 @@ from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.gates.tasks import TaskListing
-from runbook.remote.ssh.shell import MAIN, quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of

@@ -37,14 +37,15 @@ from runbook.remote.presence import failed_tunnel
 from runbook.remote.ssh.vantage import open_from
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.docker.rules.published import blocked, suspended
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql.client import ANSWER_TIMEOUT, Account, MySqlServer, MySqlSession
 from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.host_cache import VARIABLES, count_allowed_errors
 from runbook.services.mysql.rules.messages import LOG
 from runbook.services.mysql.rules.server import containers, deployed, finding
-from runbook.services.mysql.steps import ROOT_PASSWORD, SECRETS, data_host
-from runbook.site.mysql_definition import is_on_host_network, server_mapping
+from runbook.services.mysql.steps import data_host
+from runbook.site.mysql_additions import SECRETS
+from runbook.site.mysql_definition import ROOT_PASSWORD, is_on_host_network, server_mapping
 
 LONG = 10
 """Seconds after which a lock counts as held, and a client as waiting for it."""

@@ -12,20 +12,22 @@ from datetime import datetime
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, logged
 from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer
-from runbook.facts.files import DirectoryEntries, HostFile, PathStatus
+from runbook.facts.files import DirectoryEntries, PathStatus
+from runbook.facts.paths import HostFile
 from runbook.facts.processes import Process, Processes
 from runbook.facts.system import Clock
 from runbook.findings import Finding
 from runbook.secrets import mask
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.docker.rules.messages import OF_IMAGES
-from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.rules.messages import DATA_IN_USE, KNOWN, LOG, TOO_LITTLE_MEMORY
-from runbook.services.mysql.steps import DATA, data_host
+from runbook.services.mysql.steps import data_host
 from runbook.site import Site
+from runbook.site.mysql_definition import DATA
 
 LINES = 60
 """Number of lines to read from the end of a container's log, to find out why it exited."""

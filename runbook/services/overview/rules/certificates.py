@@ -13,7 +13,7 @@ from runbook.causes.thresholds import share_of
 from runbook.facts import HostFacts
 from runbook.facts.files import FileText, matching_files
 from runbook.findings import ApplyCommand, Finding, Severity
-from runbook.services.registry.steps import CERTIFICATE_FILE
+from runbook.services.registry.replacement import CERTIFICATE_FILE
 from runbook.services.registry.trust import CERTIFICATES
 from runbook.site import Site
 from runbook.views.headroom import Gauge

@@ -35,12 +35,13 @@ from runbook.services.marathon.rules.daemon import MarathonDaemon
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
 from runbook.services.mysql.rules.clients import server_state
 from runbook.services.mysql.rules.server import containers
-from runbook.services.mysql.steps import DATA, data_host
+from runbook.services.mysql.steps import data_host
 from runbook.services.registry.checks import MISSING_IMAGE
 from runbook.services.zookeeper.member import entries, newest_first
 from runbook.services.zookeeper.report import START_LINE, newest_logs, since_last_start
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.rules.log import member_log_command
+from runbook.site.mysql_definition import DATA
 
 QUOTED = 3
 """The most lines that a finding quotes."""

@@ -9,7 +9,8 @@ from dataclasses import replace
 
 from runbook._util.wording import first
 from runbook.causes import Kind, KnownCause
-from runbook.facts.files import HostFile, PathStatus
+from runbook.facts.files import PathStatus
+from runbook.facts.paths import HostFile
 from runbook.facts.system import Clock
 from runbook.facts.users import DeniedPaths, reader_name
 from runbook.findings import Finding, Severity

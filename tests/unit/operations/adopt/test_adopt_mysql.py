@@ -18,8 +18,9 @@ from runbook.services.mysql import restart, steps
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.durability import why_untestable
-from runbook.services.mysql.steps import DATA, mysql_app
+from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
+from runbook.site.mysql_definition import DATA
 from tests.support.samples.marathon_answers import in_11, in_15, task
 
 Adopt = Callable[..., Site]

@@ -17,8 +17,8 @@ from runbook.facts.yum import Offer, OfferedPackage
 from runbook.findings import Finding, Severity
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.hosts import Output
-from runbook.remote.ssh.shell import MAIN
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import steps as mesos

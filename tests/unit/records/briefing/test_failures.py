@@ -10,8 +10,9 @@ from runbook.findings import ApplyCommand, Finding, Findings
 from runbook.records.briefing import failures
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.failure_parts import failure_parts
-from runbook.records.history import OPENED, History, SectionHistory
+from runbook.records.history import OPENED, History
 from runbook.records.record import FORMAT, all_of, history_of
+from runbook.records.section_history import SectionHistory
 from runbook.remote import checks
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Mode

@@ -11,7 +11,8 @@ from runbook.facts.units import ManagerEnvironment
 from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.costs import ACTIVATE, DROP
 from runbook.services.common.daemon.drift import ForeignFlags
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.running import running_differences
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.marathon.daemon import steps as marathon

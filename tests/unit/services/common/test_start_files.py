@@ -9,7 +9,8 @@ import pytest
 from runbook.facts.units import SystemdVersion
 from runbook.services.common.daemon.costs import ACTIVATE
 from runbook.services.common.daemon.drift import ForeignFlags
-from runbook.services.common.daemon.flags import ZK_FILE, Flags
+from runbook.services.common.daemon.flag_source import ZK_FILE
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.restart import lost_settings

@@ -15,7 +15,8 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses, znodes
-from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
+from runbook.services.common.daemon.flag_source import ZK_FILE, FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import RefusedSettings, steps_by_host
 from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.common.daemon.spellings import same_znode

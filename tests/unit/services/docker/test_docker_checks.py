@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks, in_containers, print_time
-from runbook.services.docker.client import ContainerRecord, DaemonState, RunningContainer
+from runbook.services.docker.client import ContainerRecord, DaemonState
+from runbook.services.docker.workload import RunningContainer
 from runbook.services.marathon.model import MarathonTask
 from tests.support.samples.registry_site import site
 

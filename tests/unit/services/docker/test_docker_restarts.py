@@ -9,13 +9,14 @@ from typing import Any
 import pytest
 
 from runbook.facts.containers import RunningContainers
+from runbook.facts.docker import SETTINGS
 from runbook.facts.system import ClockReading
 from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps, workload
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks
-from runbook.services.docker.client import SETTINGS, DaemonState, RunningContainer
-from runbook.services.docker.workload import Awaited, Workload
+from runbook.services.docker.client import DaemonState
+from runbook.services.docker.workload import Awaited, RunningContainer, Workload
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
 from tests.support.hosts.local import PRESENT

@@ -13,9 +13,9 @@ from runbook.errors import AppLocked, NoLeader, ServiceError
 from runbook.findings import Finding
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.diagnose import explain, explain_lock
-from runbook.services.marathon.apps.fit import host_ports
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.normal_form import host_ports
 from tests.support.logged_ids import logged_ids
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, in_11, task

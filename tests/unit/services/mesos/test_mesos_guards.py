@@ -18,10 +18,10 @@ from runbook.operations.drain import quorums
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
+from runbook.remote.executions.execution import MAIN
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
-from runbook.remote.ssh.shell import MAIN
 from runbook.services.common.daemon.configured import in_place
 from runbook.services.mesos import configuration, steps
 from runbook.services.mesos.election import Election, MasterRecord, MasterView

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.services.mesos.resources import parse_attributes, parse_resources, resources_of_json, show
+from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
+from runbook.site.resources import parse_attributes, parse_resources, resources_of_json
 from tests.support.recorded.mesos import payload
 
 

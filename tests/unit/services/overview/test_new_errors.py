@@ -10,10 +10,11 @@ import pytest
 from runbook.causes import Area
 from runbook.causes.baseline import Baseline
 from runbook.facts.containers import ContainerMatches
-from runbook.facts.files import HostFile, LinkStatus
+from runbook.facts.files import LinkStatus
 from runbook.facts.logs import JournalMatches, LogEnd, LogLines, LogMatches
+from runbook.facts.paths import HostFile
 from runbook.findings import Finding
-from runbook.services.marathon.definitions import app_id
+from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql.rules.clients import ServerState, server_state
 from runbook.services.mysql.steps import data_host
 from runbook.services.overview.rules.new_errors import RULES, STORED, ServerLog, collect_fingerprints

@@ -32,8 +32,9 @@ from runbook.services.mysql.rules.clients import ServerState, published_port, se
 from runbook.services.overview import vital_rules
 from runbook.services.overview.mysql_row import ask_mysql
 from runbook.services.overview.open_changes import find_running_apply
+from runbook.services.overview.parts import PartStatus
 from runbook.services.overview.rules.access import UNREACHABLE
-from runbook.services.overview.status import ClusterStatus, PartStatus, _doubt_rows_of_dead_hosts
+from runbook.services.overview.status import ClusterStatus, _doubt_rows_of_dead_hosts
 from runbook.services.overview.vitals import Vitals
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster

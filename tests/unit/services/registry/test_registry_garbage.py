@@ -28,11 +28,11 @@ from runbook.services.registry.garbage import (
     Garbage,
     RunGarbageCollector,
     dry_run_script,
-    find_conflict,
     read_dry_run,
     read_only,
 )
 from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST, Descriptor, Manifest
+from runbook.services.registry.needed import find_conflict
 from runbook.services.registry.tables import TaggedImage
 from runbook.site import HostParameters
 from runbook.steps import api

@@ -16,7 +16,8 @@ from runbook.remote.engine.probing import ProbedState
 from runbook.secrets import Secret
 from runbook.services.registry import steps
 from runbook.services.registry.certificate import Certificate
-from runbook.services.registry.steps import READ_ONLY, Htpasswd, RestartIfFilesNewer
+from runbook.services.registry.replacement import READ_ONLY
+from runbook.services.registry.steps import Htpasswd, RestartIfFilesNewer
 from runbook.steps import File
 from tests.support.models.containers import with_containers, without_docker
 from tests.support.models.host import CLOCK, ModelHost

@@ -16,7 +16,8 @@ from runbook.facts.units import ManagerEnvironment
 from runbook.services.zookeeper.config import member_differences, server_lines
 from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
-from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
+from runbook.services.zookeeper.running import RunningMember
+from runbook.services.zookeeper.steps import identity, service, settings
 from tests.support.hosts.local import PRESENT, LocalHost, write_program
 from tests.support.models.host import STARTED, ModelHost
 from tests.support.recorded.zookeeper import running_member, site, site_in

@@ -15,7 +15,8 @@ from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.member import ConfigFiles
-from runbook.services.zookeeper.steps import RunningMember, RunningSettings, identity, refuse_split, service, settings
+from runbook.services.zookeeper.running import RunningMember, RunningSettings, refuse_split
+from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.services.zookeeper.writing import Settings
 from runbook.site import Site
 from tests.support.hosts.local import PRESENT, LocalHost
