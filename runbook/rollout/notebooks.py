@@ -113,8 +113,8 @@ class Notebook:
         nb = self._load_node()
         nb.metadata.papermill["input_path"] = str(self.path)
         present = engine.parameters_of(nb)
-        if "approve_all" in parameters and "approve_all" not in present:
-            hint = f"{RENEW}; in a notebook of your own, add it and pass it to `open`"
+        if "yes" in present and "approve_all" not in present:
+            hint = f"{RENEW}; in a notebook of your own, rename `yes` to `approve_all`"
             raise ParameterError.of(self.path, "approve_all", "the notebook has no such parameter", hint)
         engine.refuse_unknown(nb, parameters)
         values = {

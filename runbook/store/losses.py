@@ -19,8 +19,6 @@ REPORTED = timedelta(days=7)
 class ContentLoss:
     """Items of a part that have content in an `earlier` backup, and are empty or missing in a `later` one.
 
-    is_major: the later one has at most half as many items with content. Not only none: a rollout deploys MySQL again,
-    and an app fills its table of migrations.
     shrunk: how much each item has lost, if they are still there with less than half of their size.
     """
 
@@ -28,7 +26,6 @@ class ContentLoss:
     earlier: BackupManifest
     later: BackupManifest
     items: frozenset[str]
-    is_major: bool
     shrunk: Mapping[str, str] = field(default_factory=dict)
 
     def limit_to(self, selects: Callable[[str], bool]) -> ContentLoss | None:
@@ -49,6 +46,9 @@ class ContentLoss:
 def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str) -> Iterator[ContentLoss]:
     """Compare a part of `later` with ever older backups of its site, and yield its losses, up to a major one.
 
+    In a major loss, the later one has at most half as many items with content. Not only none: a rollout deploys MySQL
+    again, and an app fills its table of migrations.
+
     Of the others, these count: items that were emptied, those that shrank from one backup to the next and are still
     small, and the tables that were dropped last. Apps and images are removed routinely.
     """
@@ -68,7 +68,7 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
         # A data directory that is not listed was excluded, or its app was retired.
         expected = before.content & after.holds if part == "data" else before.content.difference(after.lacks)
         if (expected or before.unlisted) and 2 * len(after.content) <= len(expected):
-            yield ContentLoss(part, earlier, later, expected - after.content, is_major=True)
+            yield ContentLoss(part, earlier, later, expected - after.content)
             return
         sizes = read_sizes(earlier, part)
         has_shrunk = find_shrunk(sizes, next_backup_sizes)
@@ -76,7 +76,7 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
         if shrunk := {item: text for item, text in find_shrunk(sizes, later_sizes).items() if item in has_shrunk}:
             later_sizes = {item: amounts for item, amounts in later_sizes.items() if item not in shrunk}
             empty -= shrunk.keys()
-            yield ContentLoss(part, earlier, later, frozenset(shrunk), is_major=False, shrunk=shrunk)
+            yield ContentLoss(part, earlier, later, frozenset(shrunk), shrunk=shrunk)
         lost = expected & empty
         empty -= lost
         if not has_dropped:
@@ -84,4 +84,4 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
             has_dropped = bool(dropped)
             lost |= dropped
         if lost:
-            yield ContentLoss(part, earlier, later, lost, is_major=False)
+            yield ContentLoss(part, earlier, later, lost)

@@ -24,9 +24,6 @@ from runbook.services.mesos.model import SlaveRecord
 from runbook.services.overview.parts import DYING
 from runbook.site.ports import PortRanges
 
-MB = 1 << 20
-"""The bytes of one MB in the amounts of Mesos."""
-
 
 def moment(seconds: float) -> str:
     """Return a time, in seconds since 1970, as `2016-05-31 14:12:05` in UTC."""

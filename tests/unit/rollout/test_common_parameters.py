@@ -13,6 +13,7 @@ from click.testing import CliRunner
 from nbformat.v4 import new_code_cell, new_notebook
 
 from runbook.cli import main
+from runbook.errors import ParameterError
 from runbook.rollout.notebooks import Notebook
 from tests.support.running.entries import COMMANDS, NOTEBOOK, SITE, shop_in
 
@@ -108,3 +109,10 @@ def test_listed_parameters_need_no_quotes_in_yaml(path):
 def test_each_command_that_leaves_a_record_takes_a_reason(command):
     result = CliRunner().invoke(main, [*command.split(), "--reason", " "])
     assert "--reason is empty" in result.output
+
+
+def test_a_command_refuses_a_notebook_with_yes_and_names_the_upgrade(tmp_path):
+    cell = new_code_cell(BEFORE_0_8[0], metadata={"tags": ["parameters"]})
+    nbformat.write(new_notebook(cells=[cell]), tmp_path / "01_old.ipynb")
+    with pytest.raises(ParameterError, match="runbook init --upgrade"):
+        Notebook(tmp_path / "01_old.ipynb").prepare({"approve_all": False}, {})
