@@ -13,7 +13,8 @@ times        times and ages as people type them
 errors       pydantic's errors, converted to problems of the parameter file
 apps         all apps of a site, and their order; app_files finds them, app_fields has the types of their fields
 source       the text of a file, and its data with the line of every value; yaml_source and json_source parse it
-yaml_nodes   the tree of a YAML document; yaml_parser builds it with libyaml, and yaml_errors explains its refusals
+yaml_nodes   the tree of a YAML document; yaml_parser builds it with libyaml, and yaml_errors explains its refusals;
+             yaml_stand_ins lets it read what `adopt` of 0.8.0 wrote
 yaml_commas  values that a comma cuts in two
 characters   invisible characters, and those that only look like punctuation
 limits       the limits of input

@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from runbook.site import characters, yaml_errors
+from runbook.site import characters, yaml_errors, yaml_stand_ins
 from runbook.site.limits import DEEPEST, MOST_YAML_VALUES
 from runbook.site.source import unreadable
 from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode
@@ -29,8 +29,8 @@ _KINDS = re.compile(
     re.VERBOSE,
 )
 """The plain scalars that are not texts: the core schema (YAML 1.2, 10.3.2), and what other parsers take for numbers."""
-_UNPRINTABLE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff\ufffe\uffff]")
-"""What libyaml refuses without naming a line, and what it takes for the end of a line, unlike YAML 1.2 and editors."""
+_UNPRINTABLE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff\ufdd0-\ufdd3\ufffe\uffff]")
+"""What libyaml refuses without naming a line, what it takes for the end of a line unlike editors, and the stand-ins."""
 _AMBIGUOUS_ENTRY = re.compile(r"\?\S")
 """In brackets, `?a` is a text in YAML 1.2, and the key `a` for libyaml."""
 _AMBIGUOUS_ANCHOR = re.compile(r"[&*][\w-]++[^\s,\]}]")
@@ -39,11 +39,13 @@ _AMBIGUOUS_ANCHOR = re.compile(r"[&*][\w-]++[^\s,\]}]")
 
 def compose(text: str, path: Path) -> YamlNode | None:
     """Return the tree of a document; None if the text has none. Raises ParameterError for invalid YAML."""
-    if unprintable := _UNPRINTABLE.search(text):
+    prepared = yaml_stand_ins.insert(text)
+    suspects = _UNPRINTABLE.finditer(text)
+    if unprintable := next((found for found in suspects if prepared[found.start()] == found[0]), None):
         line = text.count("\n", 0, unprintable.start()) + 1
         raise unreadable(path, line, characters.describe_hidden(unprintable[0]), "remove the character")
     try:
-        return _Composer(text, path).build_document()
+        return _Composer(prepared, path).build_document()
     except yaml.MarkedYAMLError as error:
         raise yaml_errors.explain(error, text, path) from None
 
@@ -98,9 +100,11 @@ class _Composer:
             return MappingNode(tag or "map", [], line, event.anchor)
         if "\ufffd" in event.value:  # `read_text` puts it for the bytes of other encodings, which comments may have
             raise unreadable(self._path, line, "not UTF-8 text", "save the file as UTF-8")
+        has_stand_ins = not self._text[event.start_mark.index : event.end_mark.index].isascii()
         typed = None if event.style else _KINDS.fullmatch(event.value)
         kind = tag or (typed and typed.lastgroup) or "str"
-        return ScalarNode(kind, event.value, line, event.anchor, event.style or "", event.end_mark.index)
+        value = yaml_stand_ins.restore(event.value) if has_stand_ins else event.value
+        return ScalarNode(kind, value, line, event.anchor, event.style or "", event.end_mark.index)
 
     def _read_entries(self, start: Any) -> Iterator[Any]:
         """Yield and count the first event of each entry of the list or mapping that `start` has opened."""

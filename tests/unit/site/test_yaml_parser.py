@@ -34,6 +34,9 @@ def load(text: str) -> Any:
         ("a:\tb\t# c\nd: {\n\te: f}", {"a": "b", "d": {"e": "f"}}),
         ("é: &x 1\nb: &x 2\nc: [*x]", {"é": 1, "b": 2, "c": [2]}),
         ("# only a comment", None),
+        ("{a: [?b], ?c: :d, 'e':f, g: 'h, :i'}", {"a": ["?b"], "?c": ":d", "e": "f", "g": "h, :i"}),
+        ("a:\n\t\n  b: 1\n  \t\n\t# note\nc: 2\n\t", {"a": {"b": 1}, "c": 2}),
+        ("a: |\n  b\n  \t\n  \t# c\n", {"a": "b\n\t\n\t# c\n"}),
     ],
 )
 def test_values_have_the_meaning_of_yaml_1_2(text: str, expected: Any) -> None:
@@ -53,9 +56,9 @@ def test_what_looks_like_a_number_has_the_type_that_another_parser_gives_it(word
     ("text", "cause"),
     [
         ("\tb: c", "a tab is used for indentation"),
-        ("\t# note", "a tab is used for indentation"),
-        ("b: [--listen, :hunter2]", "begins with ? or a colon"),
-        ("b: [?hunter2]", "begins with ? or a colon"),
+        ("\t# note\nb: |\n  c", "a tab is used for indentation"),
+        ("b: [--listen, : hunter2]", "begins with ? or a colon"),
+        ("b: c\ufdd0", "U+FDD0"),
         ("b: {c:, d: e}", "a colon lacks the blank"),
         ("b: &x:hunter2 c", "not the name of an anchor"),
         ("b: &x.hunter2 c", "not the name of an anchor"),
@@ -78,6 +81,22 @@ def test_a_refusal_names_line_and_cause_but_no_value(text: str, cause: str) -> N
     assert problem.line == 2
     assert cause in problem.message
     assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("written", "expected"),
+    [
+        ("[-listen, :8080]", ["-listen", ":8080"]),
+        ("[::1, :?, a:?b, a::? b]", ["::1", ":?", "a:?b", "a::? b"]),
+        ("{a:?: b:?c}", {"a:?": "b:?c"}),
+        ("['a\x85          b', '\x85          ']", ["a b", " "]),
+        ("'a\x85\x85        b'", "a\nb"),
+    ],
+    ids=ascii,
+)
+def test_what_adopt_of_0_8_0_wrote_keeps_its_value_and_the_lines_below(written: str, expected: Any) -> None:
+    file, data = yaml_source.parse_apps(f"a: {written}\nb: c\n", FILE)
+    assert (file.problems, data["a"], file.lines["b",]) == ([], expected, 2)
 
 
 def test_the_values_of_lists_and_mappings_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
