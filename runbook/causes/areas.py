@@ -37,6 +37,9 @@ ROLE: Mapping[Area, Role | None] = {
 }
 """The role of the hosts on which an area lies; None for all hosts."""
 
+AREA: Mapping[Role, Area] = {role: area for area, role in reversed(list(ROLE.items())) if role}
+"""The area of the daemon or container of each role."""
+
 NEEDS_IN_PLACE: Mapping[Area, tuple[Area, ...]] = {
     Area.HOST: (),
     Area.DOCKER: (Area.HOST,),

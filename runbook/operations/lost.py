@@ -28,7 +28,7 @@ from runbook.remote.ssh.login import Login
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.machines import is_numeric, without_port
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.daemon.checks import views_of
+from runbook.services.marathon.instances.checks import views_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations

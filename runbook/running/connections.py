@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from runbook import own
 from runbook.records import record
-from runbook.remote.engine.guarding import rules_of
+from runbook.remote.engine.guarding import scheduler_of
 from runbook.remote.engine.targets import Targets
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.gates.approval import Approval
@@ -55,7 +55,7 @@ def _build_approval(chapter: Runnable, hosts: Hosts, terms: Terms, supervisor: S
         hosts.approval,
         consent=replace(terms.consent, reason=terms.consent.reason or chapter.reason),
         terminal=supervisor.ask if supervisor and terms.terminal else None,
-        count_tasks=lambda: rules_of(hosts, "marathon").count_tasks(),
+        count_tasks=lambda: scheduler_of(hosts).count_tasks(),
     )
     if chapter.site.allowed_signers is None:
         return approval

@@ -18,6 +18,12 @@ class RoleFacts:
     """The facts of one role. Fields of the parameter file are given by their dotted names (`mesos.master.port`)."""
 
     title: str
+    daemon: str = ""  # its subclass of `Daemon`, as MODULE:CLASS; empty if the role runs in a container
+    unit: str = ""  # the usual name of the systemd unit of that daemon
+    registers: bool = False  # whether the leaders know its daemons, so that the cluster is incomplete without one
+    has_leader: bool = False  # whether its daemons elect one of them
+    has_quorum: bool = False  # whether that needs a majority of them
+    has_observers: bool = False  # whether a host with `observer: true` runs it without a vote
     needs: Role | None = None  # the role that at least one host of the site must have
     ports: tuple[str, ...] = ()  # the fields with the ports on which it listens
     public_port: str | None = None  # the entry of `ports` used by browsers and API clients outside the cluster
@@ -38,10 +44,21 @@ class RoleFacts:
     box: tuple[int, int, int]  # left edge, top edge and width in the topology
     colour: str  # visible on white and on black
 
+    @property
+    def fewest_redundant(self) -> int:
+        """The fewest voters with which the service outlasts the loss of one."""
+        return 3 if self.has_quorum else 2
+
 
 ROLES: Mapping[Role, RoleFacts] = {
     "zookeeper": RoleFacts(
         title="ZooKeeper",
+        daemon="runbook.services.zookeeper.daemon:ZooKeeperDaemon",
+        unit="zookeeper",
+        registers=True,
+        has_leader=True,
+        has_quorum=True,
+        has_observers=True,
         ports=("zookeeper.client_port", "zookeeper.quorum_port", "zookeeper.election_port"),
         process="QuorumPeerMain",
         memory=1024,
@@ -54,6 +71,11 @@ ROLES: Mapping[Role, RoleFacts] = {
     ),
     "mesos_master": RoleFacts(
         title="Mesos master",
+        daemon="runbook.services.mesos.master.daemon:MasterDaemon",
+        unit="mesos-master",
+        registers=True,
+        has_leader=True,
+        has_quorum=True,
         needs="zookeeper",
         ports=("mesos.master.port",),
         public_port="mesos.master.port",
@@ -69,6 +91,9 @@ ROLES: Mapping[Role, RoleFacts] = {
     ),
     "mesos_slave": RoleFacts(
         title="Mesos slave",
+        daemon="runbook.services.mesos.slave.daemon:SlaveDaemon",
+        unit="mesos-slave",
+        registers=True,
         needs="mesos_master",
         ports=("mesos.slave.port",),
         process="mesos-slave",
@@ -84,6 +109,10 @@ ROLES: Mapping[Role, RoleFacts] = {
     ),
     "marathon": RoleFacts(
         title="Marathon",
+        daemon="runbook.services.marathon.daemon:MarathonDaemon",
+        unit="marathon",
+        registers=True,
+        has_leader=True,
         needs="mesos_master",
         ports=("marathon.http_port", "marathon.libprocess_port", "marathon.https_port"),
         public_port="marathon.http_port",
@@ -98,6 +127,8 @@ ROLES: Mapping[Role, RoleFacts] = {
     ),
     "docker": RoleFacts(
         title="Docker",
+        daemon="runbook.services.docker.daemon:DockerDaemon",
+        unit="docker",
         memory=256,
         disk={"/var/lib/docker": 5},
         package="docker.package",

@@ -723,6 +723,10 @@ class SiteParameters(Parameters):
         """Return the hosts with a role, in the order of the file."""
         return tuple(host for host in self.hosts if role in host.roles)
 
+    def voters(self, role: Role) -> tuple[HostParameters, ...]:
+        """Return the hosts with a role, without its observers."""
+        return tuple(host for host in self.having(role) if not (host.observer and ROLES[role].has_observers))
+
     def declared(self, host: HostParameters, role: DaemonRole) -> dict[str, Any]:
         """Return the `flags` or `settings` of a daemon on a host: those in the file, and those that a run reverts."""
         return {**self.declared_in_file(host, role), **self._reverted.get((host.name, role), {})}

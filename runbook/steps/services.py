@@ -13,10 +13,10 @@ calls `plan_rollback`. A *gate* is an approval that a change needs; a *guard* re
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import ClassVar
+from typing import ClassVar, Self
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
@@ -208,6 +208,10 @@ class Service(_ServiceBase):
     @property
     def label(self) -> str:
         return f"service {self.name}"
+
+    def watching(self, paths: Collection[str]) -> Self:
+        """Return this step as the judge of a user's step that watches `paths`. A daemon with flags accepts those."""
+        return self
 
     @property
     def _unit(self) -> str:

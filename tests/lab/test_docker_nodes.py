@@ -17,6 +17,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.secrets import Secret, register
 from runbook.services.docker import steps
 from runbook.services.docker.chapter import DockerHosts
+from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.docker.steps import RESTART
 from runbook.services.docker.workload import AWAITED
 from runbook.site import Site
@@ -75,7 +76,7 @@ def test_a_rerun_restarts_no_further_docker_while_a_container_is_not_back(
 
     def restart(*, yes: bool) -> None:
         with Hosts.of(site, "docker", Mode.APPLY, yes) as hosts:
-            steps.apply_with_restarts(hosts, [steps.service(site)])
+            DockerDaemon(hosts).apply([steps.service(site)])
 
     try:
         with pytest.raises(GateRefused, match=rf"(?s)bystander.*data in .*{DATA}"):

@@ -13,7 +13,7 @@ from runbook.errors import ChapterFailed, GateRefused, NotFound
 from runbook.remote.modes import Status
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.instances.checks import Instances
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mysql.steps import data_host

@@ -20,7 +20,7 @@ from runbook.errors import ApplyFailed, DriftFound, GateRefused
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble, commits
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Open, changed
@@ -116,7 +116,7 @@ def epoch(file: Path) -> int:
 def down_after_reboot(file: Path) -> list[str]:
     site = Site.load(file)
     with ClusterReading(site, patience=None) as cluster:
-        return [host.name for host in site.hosts if ZooKeeperDaemon(cluster, cluster.host(host.name)).why_not_at_boot()]
+        return [host.name for host in site.hosts if ZooKeeperOnHost(cluster, cluster.host(host.name)).why_not_at_boot()]
 
 
 def test_the_archive_becomes_an_ensemble_of_its_user(open_chapter: Open, variant: Variant, lab: Lab, ask: Ask) -> None:

@@ -25,7 +25,7 @@ AREAS = {
         "services/zookeeper/data_first.py",
         "services/mesos/master/checks.py MasterEnsemble catching_up _may_be_copying -table -_tabulate_masters",
         "services/mesos/master/guards.py",
-        "services/marathon/daemon/checks.py can_spare is_back order",
+        "services/marathon/instances/checks.py can_spare is_back order",
         "operations/members/masters.py",
         "operations/members/transition.py stages check_id _find_unsafe_changes _find_unsafe_ids",
         "remote/engine/rolling.py",

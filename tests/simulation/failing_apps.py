@@ -15,7 +15,7 @@ import pytest
 from runbook.remote.checks import CheckOutcome, wait_for
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks
 from runbook.services.docker.client import DaemonState
-from runbook.services.docker.steps import PATIENCE
+from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.mesos.slave import tasks
 from runbook.services.mesos.slave.forecast import ENDED_TASKS
 from runbook.site import HostParameters, Site
@@ -63,7 +63,9 @@ def restart_docker(cluster: Cluster, site_file: Path, name: str) -> None:
     cluster.settle()
     after = replace(before, pid=2)
     outcome = wait_for(
-        f"{name} is back", lambda: snapshot.compare(site.host(name), after, lambda: MarathonTasks.ask(site)), PATIENCE
+        f"{name} is back",
+        lambda: snapshot.compare(site.host(name), after, lambda: MarathonTasks.ask(site)),
+        DockerDaemon.patience,
     )
     require(outcome.holds, "blame", f"tasks that fail by themselves fail a restart of Docker: {outcome.text}")
 

@@ -11,6 +11,7 @@ import io
 import re
 import tarfile
 
+from runbook.cluster.judged_step import JudgedStep
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.former_files import FormerFile
 from runbook.remote.engine.rollback import FormerDaemon
@@ -18,8 +19,7 @@ from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.drift import ForeignFlags, OwnUnit, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
-from runbook.services.guarding.step import JudgedStep
-from runbook.services.marathon.daemon.restore_guard import BlockStartForRestore
+from runbook.services.marathon.instances.restore_guard import BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
 from runbook.services.mesos.slave.packaging import SlavePackaging
 from runbook.services.mesos.slave.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata

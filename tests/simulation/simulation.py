@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from runbook.remote.ssh import routes
-from runbook.services.marathon.daemon.restore_guard import UNFINISHED
+from runbook.services.marathon.instances.restore_guard import UNFINISHED
 
 from . import (
     approvers,

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from runbook.chapter import Chapter, section
+from runbook.cluster.judged_step import JudgedStep
 from runbook.facts.daemons import ProcessSearch
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
-from runbook.services.guarding.step import JudgedStep
 from runbook.site import HostParameters
 from runbook.steps import File, Package, Service
 

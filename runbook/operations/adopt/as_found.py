@@ -16,7 +16,7 @@ from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.running import in_force
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.writing import is_satisfied
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.configuration import desired_master, desired_slave
 from runbook.services.mesos.wrapper import DEFAULT_PORTS, same_value
 from runbook.site import HostParameters, Role, Site

@@ -21,7 +21,7 @@ from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.machines import is_relative, without_port
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import members_of
+from runbook.services.marathon.instances.checks import members_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.election import Election, read_election
 from runbook.services.mesos.model import ClusterState, FrameworkRecord

@@ -26,8 +26,8 @@ from runbook.operations.adopt.reconciling import mismatches
 from runbook.operations.adopt.survey import HostSurvey, number
 from runbook.secrets import located_references
 from runbook.services.common.versions import version_numbers
-from runbook.services.marathon.daemon.steps import PORT
 from runbook.services.marathon.definitions import App, hosts_of
+from runbook.services.marathon.instances.steps import PORT
 from runbook.services.mesos.flags import runs_docker
 from runbook.site import ROLES, Role
 from runbook.site.declared import DECLARED_IN

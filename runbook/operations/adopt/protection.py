@@ -15,7 +15,7 @@ from runbook.errors import SecretError
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, number, with_url
 from runbook.secrets import SecretReference
 from runbook.services.common.daemon.protection import without_digest
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import flags as mesos
 from runbook.site import Site
 

@@ -39,7 +39,7 @@ from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal, without_port
 from runbook.services.docker import settings as docker_settings
 from runbook.services.docker import steps as docker
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps

@@ -42,9 +42,9 @@ from runbook.remote.ssh.streams import read_stream
 from runbook.secrets.words import names_secret_file
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.docker import steps as docker
-from runbook.services.marathon.daemon import packagings
-from runbook.services.marathon.daemon import steps as marathon
-from runbook.services.marathon.daemon.restore_guard import DROP_IN
+from runbook.services.marathon.instances import packagings
+from runbook.services.marathon.instances import steps as marathon
+from runbook.services.marathon.instances.restore_guard import DROP_IN
 from runbook.services.registry.replacement import FILES as REGISTRY_FILES
 from runbook.services.syslog.steps import rotation_path
 from runbook.site import HostParameters, Site

@@ -14,7 +14,7 @@ from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.named_files import NamedFiles
 from runbook.services.docker import restart as docker
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.registry.location import RegistrySettings
 from runbook.services.zookeeper import restart as zookeeper

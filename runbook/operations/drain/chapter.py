@@ -328,7 +328,7 @@ class DrainSlaves(SlaveOperation):
             if self.arguments.command and self.mode is Mode.APPLY:
                 with part_of_a_change():  # a plan lists the return together with the command
                     self._return_slave(host)
-                self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
+                self.wait_until(f"{host.name} is back", partial(takes_part, self.hosts(), host), self._deadline)
         if self.mode is not Mode.VERIFY:
             self._build_conclusion(plans).record()
         return self.changes()
@@ -359,7 +359,7 @@ class DrainSlaves(SlaveOperation):
         return Conclusion(verdict, lines, [f"{shlex.join(command)} --mode apply"], covers_changes=True)
 
     def _build_dispensable_precondition(self, host: HostParameters) -> Precondition:
-        probe = partial(can_do_without, self.site, host)
+        probe = partial(can_do_without, self.hosts(), host)
         return Precondition(f"the cluster can do without {host.name}", probe, self._deadline)
 
     def _run_maintenance_command(self, host: HostParameters) -> None:

@@ -10,7 +10,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.restart import lost_settings
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.steps import ROLES
 from runbook.site import HostParameters

@@ -31,12 +31,12 @@ from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.apps.next_start import require_images
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import Instances
-from runbook.services.marathon.daemon.stalls import none_stalled
-from runbook.services.marathon.daemon.steps import restart_stalled
+from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.instances.stalls import none_stalled
+from runbook.services.marathon.instances.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary, foresee_canary
-from runbook.site import HostParameters, Role, Site
+from runbook.site import HostParameters, Site
 from runbook.site.arguments import HostNames, Metavar, OperationArguments, one_of
 from runbook.site.roles import ROLES
 from runbook.views.availability import Availability, ServiceLane
@@ -50,8 +50,6 @@ RECOVERY = 300.0
 """Seconds that the cluster may take to recover. systemd restarts a daemon 20 s after it exits."""
 WATCHDOG = 60
 """A host ends the fault by itself this many seconds after the drill's time limit."""
-_REDUNDANT: dict[Role, int] = {"zookeeper": 3, "mesos_master": 3, "marathon": 2, "mesos_slave": 2}
-"""The number of hosts that each role needs to survive the loss of one."""
 
 
 class FailoverDrill(Operation):
@@ -89,9 +87,9 @@ class FailoverDrill(Operation):
                 message = f"{named[0].name} runs nothing that the drill {drill} affects"
                 validation.refuse("host", message, "name another host")
             for role in roles:
-                count = sum(not (other.observer and role == "zookeeper") for other in self.site.having(role))
-                if count < _REDUNDANT[role]:
-                    message = f"a failover needs {_REDUNDANT[role]} hosts with the role {role}, the site has {count}"
+                count, fewest = len(self.site.voters(role)), ROLES[role].fewest_redundant
+                if count < fewest:
+                    message = f"a failover needs {fewest} hosts with the role {role}, the site has {count}"
                     validation.refuse("drill", message, "add hosts with the operation change_members")
             if drill == "partition" and not is_lab(self.site):
                 validation.refuse(
@@ -124,7 +122,7 @@ class FailoverDrill(Operation):
             try:
                 fault = self._inject_fault(scenario, observer)
             except CheckFailed:  # the fault has ended, and must not leave Marathon without a leader
-                wait_for(RECOVERED, lambda: _check_recovery(self.site, observer), scenario.limit)
+                wait_for(RECOVERED, lambda: _check_recovery(self.hosts(), observer), scenario.limit)
                 restart_stalled(self.hosts("marathon"))
                 raise
             self._wait_for_recovery(observer)
@@ -132,7 +130,7 @@ class FailoverDrill(Operation):
         self._availability = Availability(lanes, fault)
         canary(self.site, self.mode, self.hosts().approval, active=True)  # without offers no task is replaced
         result = self.check(
-            "the cluster is as before", lambda: _compare_with_prediction(self.site, scenario, lanes), RECOVERY
+            "the cluster is as before", lambda: _compare_with_prediction(self.hosts(), scenario, lanes), RECOVERY
         )
         if result.holds and result.outcome.table is not None:
             lines = [
@@ -149,7 +147,7 @@ class FailoverDrill(Operation):
 
     def _check_ready(self) -> CheckOutcome:
         """Check that the cluster is healthy, and that the standbys of Marathon can take over."""
-        health = _check_health(self.site)
+        health = _check_health(self.hosts())
         if health.holds and not (standbys := none_stalled(self.hosts("marathon"))).holds:
             return standbys
         return health
@@ -162,7 +160,7 @@ class FailoverDrill(Operation):
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
         for host, roles in scenario.victims.items():
             faults.require_units(self.hosts().only(host), roles)
-            if not (rejoins := can_rejoin(self.site, host, roles, self.hosts())).holds:
+            if not (rejoins := can_rejoin(self.hosts(), self.site.host(host), roles)).holds:
                 raise StepFailed(f"no drill is run, because {rejoins.text}", rejoins.hint)
         if not scenario.hosts("mesos_slave"):
             return scenario
@@ -225,7 +223,7 @@ class FailoverDrill(Operation):
         marathons, deadline = self.hosts("marathon"), observer.now + RECOVERY
 
         def recovery() -> CheckOutcome:
-            outcome = wait_for(RECOVERED, lambda: _check_recovery(self.site, observer), STALL)
+            outcome = wait_for(RECOVERED, lambda: _check_recovery(self.hosts(), observer), STALL)
             standbys = none_stalled(marathons)
             return outcome if standbys.holds else standbys
 
@@ -276,12 +274,12 @@ def _check_slave_removed(site: Site, scenario: Scenario, observer: Observer, hos
         return removal(master, _find_host(site, host), scenario.before.removals, scenario.before.reregistration)
 
 
-def _check_health(site: Site) -> CheckOutcome:
+def _check_health(hosts: Hosts) -> CheckOutcome:
     """Check that all daemons take part, and that all apps have their instances."""
-    outcome = completeness(site)
+    outcome = completeness(hosts)
     if not outcome.holds:
         return outcome
-    with Marathon.of(site) as marathon:
+    with Marathon.of(hosts.site) as marathon:
         apps = with_known_health(marathon.apps_with_tasks(), marathon.apps_with_tasks)
     incomplete = [app["id"] for app in apps if not is_rolled_out(app)]
     if incomplete:
@@ -290,11 +288,11 @@ def _check_health(site: Site) -> CheckOutcome:
     return replace(outcome, text=f"{outcome.text}, and all apps have their instances")
 
 
-def _check_recovery(site: Site, observer: Observer) -> CheckOutcome:
+def _check_recovery(hosts: Hosts, observer: Observer) -> CheckOutcome:
     """Check that `observer` last saw a leader for each elected role, and that all daemons take part."""
     if missing := [ROLES[role].title for role in ELECTED if observer.leader(role) is None]:
         return CheckOutcome(False, f"{', '.join(missing)}: no leader", hint="run the operation cluster_check")
-    return completeness(site)
+    return completeness(hosts)
 
 
 def _describe_stranded_apps(site: Site, scenario: Scenario) -> list[str]:
@@ -310,9 +308,9 @@ def _describe_stranded_apps(site: Site, scenario: Scenario) -> list[str]:
     ]
 
 
-def _compare_with_prediction(site: Site, scenario: Scenario, lanes: list[ServiceLane]) -> CheckOutcome:
+def _compare_with_prediction(hosts: Hosts, scenario: Scenario, lanes: list[ServiceLane]) -> CheckOutcome:
     """Check that the cluster is healthy again, with prediction and measurement as the evidence."""
-    health = _check_health(site)
+    site, health = hosts.site, _check_health(hosts)
     if not health.holds:
         return health
     if stranded := _describe_stranded_apps(site, scenario):

@@ -22,8 +22,8 @@ from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.request import GateRequest
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.marathon.definitions import minor_version
+from runbook.services.marathon.instances.checks import Instances
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import duration, flag_value
 from runbook.services.mesos.master.checks import MasterEnsemble

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 
 from runbook.chapter import section
+from runbook.cluster.daemon import BY_HAND
 from runbook.errors import DriftFound, HostUnreachable, StepFailed
 from runbook.facts import Found, Unknown
 from runbook.facts.units import Unit
@@ -24,7 +25,7 @@ from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.daemon.containers import BY_HAND, PROGRAMS, refuse_containers
+from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.systems import require_systemd
@@ -32,9 +33,9 @@ from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import Instances
-from runbook.services.marathon.daemon.steps import flag_source as marathon_flags
-from runbook.services.marathon.daemon.steps import restart_stalled
+from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.instances.steps import flag_source as marathon_flags
+from runbook.services.marathon.instances.steps import restart_stalled
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import SLAVE, flag_source, replicated_log
 from runbook.services.mesos.host_names import host_names
@@ -191,7 +192,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
         Raises DriftFound if Marathon still counts tasks on a slave that is gone, as after the loss of a leader's host.
         """
-        result = self.check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
+        result = self.check("all daemons take part", lambda: completeness(self.hosts()), deadline=180.0)
         if result.holds and self.mode is not Mode.PLAN and (findings := self._find_stranded_tasks()):
             raise DriftFound("\n".join(item.summary for item in findings), findings.items[0].hint, result=findings)
         self._is_complete = result.holds

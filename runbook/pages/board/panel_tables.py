@@ -14,7 +14,7 @@ from runbook.live.panels import PanelName
 from runbook.pages.board.state import MarathonState, MastersState, MesosState, RegistryState
 from runbook.services.common.typed_table import typed_table
 from runbook.services.marathon.apps.own_apps import undeclared
-from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.instances.checks import Instances
 from runbook.services.marathon.tables import list_apps
 from runbook.services.mesos.election import Election
 from runbook.services.mesos.master.checks import MasterEnsemble

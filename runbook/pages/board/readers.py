@@ -100,7 +100,7 @@ def marathon_state(
 
     With `site`, the leader is recognised under any name.
     """
-    from runbook.services.marathon.daemon.checks import views_of
+    from runbook.services.marathon.instances.checks import views_of
 
     apps, queue = marathon.apps_with_tasks(), marathon.queue()
     waiting = list(_explain_queue(marathon, queue, mesos())) if queue else []

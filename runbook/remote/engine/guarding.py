@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Protocol
+from pkgutil import resolve_name
+from typing import Protocol, Self, cast
 
-from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
 from runbook.facts.system import DaemonSupport, Platform, support_for
@@ -16,51 +16,51 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import unguarded_roles_of
 from runbook.remote.engine.step import Step
 from runbook.site import HostParameters, Role, Site
+from runbook.site.roles import ROLES
 
 _ZOOKEEPER_JOBS = ("/etc/init/zookeeper.conf", "/etc/init.d/zookeeper", "/etc/init.d/zookeeper-server")
 
 
+class _Selection(Protocol):
+    """`Hosts`, which imports this module."""
+
+    def whole_site(self) -> Self: ...
+    def having(self, role: str) -> Self: ...
+
+
 class DaemonRules(Protocol):
-    """How one daemon is changed safely. `patience`: the seconds within which a host must be back."""
+    """What the engine needs of a `Daemon`, which describes these members."""
 
     patience: float
 
-    def guarded(self, host: HostParameters, step: Step) -> Step:
-        """Return `step` with the preconditions and gates of the daemon. Raises RunbookError."""
+    def begin(self) -> None: ...
+    def guarded(self, host: HostParameters, step: Step) -> Step: ...
+    def must_run(self, host: HostParameters) -> bool: ...
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]: ...
+    def is_back(self, host: HostParameters) -> CheckOutcome: ...
+    def works(self, host: HostParameters) -> CheckOutcome: ...
+    def rollback_after(self) -> float: ...
 
-    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        """Return hosts with the role in the order of their turns."""
 
-    def is_well(self, host: HostParameters) -> CheckOutcome:
-        """Check that the next host may follow this one."""
-
-    def works(self, host: HostParameters) -> CheckOutcome:
-        """Check that the daemon does its job on a host, with whatever settings."""
-
-    def rollback_after(self) -> float:
-        """Return the seconds after which a restart is rolled back if the daemon is not back."""
+class Scheduler(Protocol):
+    """What the engine needs of the daemon that replaces ended tasks."""
 
     def count_tasks(self) -> Mapping[str, int]:
-        """Return the number of tasks of each app, for the cost of a gate; nothing if Marathon does not answer."""
+        """Return the number of tasks of each app, for the cost of a gate; nothing if it does not answer."""
 
     def require_successors(self, host: str, change: Change) -> None:
         """Raise StepFailed if one of the tasks that a change lists could not start again."""
 
 
-def rules_of(hosts: object, role: Role) -> DaemonRules:
-    """Return the rules of the daemon with a role, for these `Hosts`. Raises RunbookError if none are installed.
+def rules_of(hosts: _Selection, role: Role) -> DaemonRules:
+    """Return the daemon of a role on all its hosts. `ROLES` names it, so no caller must register it to be safe."""
+    rules: DaemonRules = resolve_name(ROLES[role].daemon)(hosts.whole_site().having(role))
+    rules.begin()
+    return rules
 
-    The services supply them through the entry point `runbook.guards`, so no caller must register them to be safe.
-    """
-    from importlib.metadata import entry_points
 
-    for entry in entry_points(group="runbook.guards", name="daemons"):
-        rules: DaemonRules = entry.load()(hosts, role)
-        return rules
-    raise RunbookError(
-        f"the guards of the role {role} are not installed",
-        "install the package runbook again; in a checkout, run `make environment`",
-    )
+def scheduler_of(hosts: _Selection) -> Scheduler:
+    return cast(Scheduler, rules_of(hosts, "marathon"))
 
 
 def daemon_support(site: Site, host: HostParameters, facts: HostFacts) -> DaemonSupport:
@@ -129,16 +129,18 @@ class CallGuards:
 
     def is_well(self, host: HostParameters) -> CheckOutcome:
         """Check that the next host may follow this one."""
-        return self._check_each_daemon(host, lambda rules: rules.is_well(host))
+        return self._check_each_daemon(host, lambda rules: rules.is_back(host))
 
     def works(self, host: HostParameters) -> CheckOutcome:
         """Check that these daemons work on a host."""
         return self._check_each_daemon(host, lambda rules: rules.works(host))
 
     def _check_each_daemon(self, host: HostParameters, check: Callable[[DaemonRules], CheckOutcome]) -> CheckOutcome:
-        """Run `check` for each of these daemons that the host has. Return the first failure, or else a success."""
+        """Run `check` for each of these daemons that must run on the host. Return the first failure, or a success."""
         outcome = CheckOutcome(True, f"{host.name} has none of the daemons")
         for role in sorted(self.rules.keys() & set(host.roles)):
-            if not (outcome := check(self.rules[role])).holds:
+            if not self.rules[role].must_run(host):
+                outcome = CheckOutcome(True, f"its {role} is not started by these steps")
+            elif not (outcome := check(self.rules[role])).holds:
                 break
         return outcome

@@ -6,6 +6,7 @@ A rolling change gives each host a *turn*, in which it is changed. The next turn
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
@@ -51,13 +52,14 @@ class Turns:
         if not guards.rules:
             return self
         has_changes = not all(run.finished for run in runs)
+        own_limit = self.rollback_after or (lambda: math.inf)
         return Turns(
             guards.order(self.hosts) if has_changes else self.hosts,
             until=(guards.is_well, *self.until),
             before=self.before,
             patience=max(self.patience, guards.patience),
             works=(guards.works, *self.works),
-            rollback_after=self.rollback_after or guards.rollback_after,
+            rollback_after=lambda: min(own_limit(), guards.rollback_after()),
             never_ran=None,  # it says nothing about these daemons
         )
 
@@ -76,7 +78,7 @@ class Turns:
 
     def are_well(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
         """Evaluate whether all these hosts are healthy: with `all_well` if it is given, otherwise with `is_well`."""
-        return self.all_well(hosts) if self.all_well else _check_each_host(self.is_well, hosts)
+        return self.all_well(hosts) if self.all_well else check_each_host(self.is_well, hosts)
 
     def health(self) -> DaemonHealth:
         """Return `works` and `before` as the checks that a rollback needs, which take the name of a host."""
@@ -99,7 +101,7 @@ def _evaluate_until_failure(checks: Sequence[_Check], host: HostParameters) -> C
     return outcome
 
 
-def _check_each_host(until: _Check, hosts: Sequence[HostParameters]) -> CheckOutcome:
+def check_each_host(until: _Check, hosts: Sequence[HostParameters]) -> CheckOutcome:
     """Evaluate a check on all hosts at once. Return the first failure with its host, or a success that names them."""
     for host, outcome in zip(hosts, run_concurrently(until, hosts), strict=True):
         if not outcome.holds:

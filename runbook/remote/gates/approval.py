@@ -28,7 +28,8 @@ from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateR
 from runbook.remote.gates.rounds import cleared
 from runbook.remote.gates.values import ChangedValues
 from runbook.remote.modes import Mode
-from runbook.site import GATES, ApprovalParameters, Role, Site
+from runbook.site import GATES, ApprovalParameters, Site
+from runbook.site.roles import ROLES
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -37,10 +38,10 @@ BUTTON_DEADLINE = 600.0
 """Seconds to wait for the press of a button."""
 WITHOUT_OUTAGE = frozenset({"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "overwrite-tags"})
 """The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
-ROLLING = frozenset({"activate-foreign-flags", "change-setting", "drop-settings", "upgrade"})
+UPGRADE = "upgrade"
+"""The gate for a change of the version of an installed package."""
+ROLLING = frozenset({"activate-foreign-flags", "change-setting", "drop-settings", UPGRADE})
 """The gates of restarts on one host at a time. If such a restart ends tasks, it has another gate as well."""
-_REDUNDANT: Mapping[Role, int] = {"zookeeper": 3, "mesos_master": 3, "marathon": 2}
-"""The number of hosts with which a service outlasts the restart of one."""
 
 Plan = TypeVar("Plan")
 
@@ -79,7 +80,8 @@ class Approval:
         """Return the approval rules that the parameters of a site set."""
         two_persons = frozenset(gate for gate, count in site.approvers.items() if count > 1)
         one_person = frozenset(site.approvers) - two_persons
-        is_redundant = not any(0 < len(site.having(role)) < least for role, least in _REDUNDANT.items())
+        elected = {role: facts.fewest_redundant for role, facts in ROLES.items() if facts.has_leader}
+        is_redundant = not any(0 < len(site.having(role)) < fewest for role, fewest in elected.items())
         return cls(
             yes, site.approvals, site.require_reason, two_persons, one_person=one_person, is_redundant=is_redundant
         )

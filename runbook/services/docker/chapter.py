@@ -13,16 +13,14 @@ from runbook.chapter import section
 from runbook.errors import ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import daemon_containers
-from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.common.drills import distinct_settings, value_in_use
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
-from runbook.services.docker.revertible import RevertibleDaemonJson
+from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps.deployments import DeployedApp
@@ -30,19 +28,16 @@ from runbook.services.marathon.definitions import app_of
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import placed_tasks
-from runbook.services.mesos.configuration import daemon
-from runbook.services.mesos.flags import SLAVE, flag_source
-from runbook.services.mesos.slave import forecast, rolling
+from runbook.services.mesos.slave import forecast
 from runbook.services.mesos.slave import steps as slave_steps
-from runbook.services.versions.order import review_route
-from runbook.site import HostParameters, Site
+from runbook.services.mesos.slave.daemon import START, SlaveDaemon, restarts_end_tasks
+from runbook.site import Site
 from runbook.site.app_chapters import CLOCK, demonstrates
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"
 NO_IMAGE = "the temporary app needs a slave with Docker, and an image under `images` that has sh, date and sleep"
-_START_SLAVE = f"service {SLAVE} start"
 
 
 class DockerHosts(ChapterWithApps):
@@ -66,28 +61,12 @@ class DockerHosts(ChapterWithApps):
         return self.hosts("docker").for_daemons()
 
     def examine_site(self) -> None:
-        self._chapter_run.use_site(self.site_with_reverted)
+        self._chapter_run.use_site(self._revert_deleted_settings)
 
-    def site_with_reverted(self) -> Site:
-        """Return the site with the former values of deleted settings. An apply also prunes the hosts' state files.
-
-        The flags of the slaves count too, because 5.2 runs the steps of chapter 3.
-        """
-        members = self.members.selected()
-        settings = [RevertibleDaemonJson(self.site, host, daemon=steps.service(self.site.on(host))) for host in members]
-        site = with_reverted(self.site, members, "docker", settings)
-        slaves = members.having("mesos_slave")
-        flags = [
-            RevertibleFlags(
-                site,
-                host,
-                flag_source(SLAVE, site.on(host)),
-                left_to_others=site.mesos.slave.allowed_flags,
-                daemon=daemon(site.on(host), SLAVE, host),
-            )
-            for host in slaves
-        ]
-        return with_reverted(site, slaves, "mesos_slave", flags)
+    def _revert_deleted_settings(self) -> Site:
+        """Return the site with the former values of deleted settings. The slaves' count too: 5.2 starts them."""
+        site = DockerDaemon(self.members).site_with_reverted()
+        return SlaveDaemon(replace(self.members.having("mesos_slave"), site=site)).site_with_reverted()
 
     # 5.1 and 5.2
 
@@ -98,10 +77,7 @@ class DockerHosts(ChapterWithApps):
         A change of the version is behind the gate `upgrade`, and also `restart-docker` if containers run. Raises
         ApplyFailed, CheckFailed and GateRefused.
         """
-        command = "rpm -Uvh" if self.site.saved_software else "yum install"
-        name = f"{command} {' or '.join(self.site.values_in_use('docker.package'))}"
-        review_route(self.hosts(), "docker")
-        return steps.apply_with_restarts(self.members, lambda host: (steps.install(self.site, host),), name)
+        return DockerDaemon(self.members).install()
 
     @section("5.2 unit", "The unit as systemd reads it")
     def show_unit(self) -> Table:
@@ -114,12 +90,7 @@ class DockerHosts(ChapterWithApps):
 
         Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        return steps.apply_with_restarts(self.members, self._service_steps, "service docker start")
-
-    def _service_steps(self, host: HostParameters) -> tuple[Step, ...]:
-        if self.mode is Mode.PLAN:  # the package may not be installed yet
-            return steps.install(self.site, host), *steps.configured_service(self.site, host)
-        return steps.configured_service(self.site, host)
+        return DockerDaemon(self.members).start()
 
     @section("5.2 engines", "Engines")
     def show_engines(self) -> Table:
@@ -138,17 +109,17 @@ class DockerHosts(ChapterWithApps):
         """
         slaves = self._skip_contained(self.members.managed().having("mesos_slave"))
         if not slaves:
-            return ApplyResult(_START_SLAVE, self.mode, ())
+            return ApplyResult(START, self.mode, ())
         if self.mode is Mode.PLAN:
             return self._plan_with_docker(slaves)
-        return rolling.roll_out(self.site, slaves)
+        return SlaveDaemon(slaves).start()
 
     def _skip_contained(self, slaves: Hosts) -> Hosts:
         """Report the slaves that run in a container as skipped. Return the others."""
         answers = slaves.examine(lambda host: daemon_containers(self.site, host, ["mesos_slave"]))
         for host, containers in answers.items():
             if isinstance(containers, dict) and containers:
-                skipped(self.mode, host, _START_SLAVE, f"{containers['mesos_slave']}; the runbook leaves it as is")
+                skipped(self.mode, host, START, f"{containers['mesos_slave']}; the runbook leaves it as is")
                 slaves = slaves.only(*(other.name for other in slaves if other.name != host))
         return slaves
 
@@ -158,12 +129,12 @@ class DockerHosts(ChapterWithApps):
             host: replace(slave, docker=True, restarts=slave.restarts or not slave.docker)
             for host, slave in forecast.forecasts(self.site, hosts).items()
         }
-        destructive = rolling.restarts_end_tasks(foreseen)
+        destructive = restarts_end_tasks(foreseen)
         return hosts.apply(
             lambda host: slave_steps.start_steps(
                 self.site, host, foreseen[host.name], self.mode, destructive=destructive
             ),
-            name=_START_SLAVE,
+            name=START,
         )
 
     # 5.3: images

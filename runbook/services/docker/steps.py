@@ -24,19 +24,14 @@ from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.hosts import Hosts, Steps
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult, StepResult
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
-from runbook.services.docker.checks import DockerSnapshot
-from runbook.services.docker.client import DaemonState, daemon_states
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.upgrade import upgrade_notes
-from runbook.services.docker.workload import REMEMBER, Awaited, Workload
+from runbook.services.docker.workload import REMEMBER, Workload
 from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
 from runbook.services.marathon.apps.images import image_step
 from runbook.services.marathon.normal_form import image_of
@@ -64,8 +59,6 @@ PATHS = (
     f"/etc/systemd/system/{UNIT}.service.d",
 )
 """The settings that Docker and its unit read. A user who may write to one of them can become root."""
-PATIENCE = 180.0
-"""Seconds allowed after a Docker restart for the host's workload to run again, on that host or another."""
 
 
 # the package and the service
@@ -336,47 +329,6 @@ def drift(site: Site, declared: Mapping[str, Any] | None = None) -> tuple[Step, 
         SafePaths(UNIT, PATHS),
         ClosedToOthers("Docker's socket and data", ("/var/run/docker.sock", "/var/lib/docker")),
         settings.SettingsInUse(declared or {}, site.docker.allowed_settings),
-    )
-
-
-def apply_with_restarts(hosts: Hosts, steps: Steps, name: str = "") -> ApplyResult:
-    """Apply steps that may restart Docker: first wherever Docker is known not to run, then `one_at_a_time`.
-
-    Raises what `Hosts.apply` and `Hosts.rolling` raise.
-    """
-    if hosts.mode is not Mode.APPLY:
-        return hosts.apply(steps, name)
-    busy = [host for host, answer in hosts.examine(_is_busy).items() if answer is not False]
-    results: list[StepResult] = []
-    if idle := hosts.only(*(host.name for host in hosts if host.name not in busy)):
-        results += idle.apply(steps, name)
-    if rest := hosts.only(*busy):
-        results += one_at_a_time(rest, steps, daemon_states(rest), name)
-    order = [host.name for host in hosts]
-    return ApplyResult(name, hosts.mode, tuple(sorted(results, key=lambda result: order.index(result.host))))
-
-
-def _is_busy(host: HostFacts) -> bool:
-    return Workload.of(host).docker_runs or Awaited.of(host) is not None
-
-
-def one_at_a_time(hosts: Hosts, steps: Steps, daemons: Mapping[str, DaemonState], name: str = "") -> ApplyResult:
-    """Apply steps that may restart Docker, each host only while the workload of all earlier ones runs.
-
-    `daemons` is the current state of the hosts. Those that have not recovered from a restart by an earlier run come
-    first: they can be repaired, and they hold back all others. Raises what `Hosts.rolling` raises.
-    """
-    if hosts.mode is not Mode.APPLY:
-        return hosts.apply(steps, name)
-    snapshot = DockerSnapshot.take(hosts.site, daemons)
-    unwell = {host.name for host in hosts if daemons[host.name].awaited and not snapshot.recovered(hosts, host).holds}
-    return hosts.rolling(
-        steps,
-        until=lambda host: snapshot.recovered(hosts, host),
-        order=lambda members: sorted(members, key=lambda host: host.name not in unwell),
-        name=name,
-        patience=PATIENCE,
-        works=lambda host: snapshot.works(hosts, host),
     )
 
 

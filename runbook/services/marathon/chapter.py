@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -19,18 +19,12 @@ from runbook.events import Note, emit_note
 from runbook.facts import Found, Missing
 from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
+from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.drift import OwnUnit
-from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.refusals import steps_by_host
-from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.common.drills import distinct_settings, value_in_use, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped
@@ -41,20 +35,15 @@ from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, S
 from runbook.services.marathon.apps.own_apps import NAMED, undeclared
 from runbook.services.marathon.apps.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed, declare_kill
 from runbook.services.marathon.client import ELECTING, Marathon
-from runbook.services.marathon.daemon import restore_guard, stalls, steps
-from runbook.services.marathon.daemon.checks import Instances, MarathonFramework, StoredState, can_spare
+from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.marathon.definitions import App, app_from_file, app_of
+from runbook.services.marathon.instances import restore_guard, steps
+from runbook.services.marathon.instances.checks import Instances, MarathonFramework, StoredState
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table, list_apps, placed_tasks, tasks_table
-from runbook.services.mesos.flags import MASTER
-from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.versions.inventory import Inventory
-from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
-from runbook.site import HostParameters, Site, app_chapters
-from runbook.site.as_found import found_flags
-from runbook.steps import Rpm, saved
+from runbook.site import app_chapters
 from runbook.views.cells import time_cell, to_cells
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table
@@ -103,24 +92,9 @@ class MarathonChapter(ChapterWithApps):
         return self.hosts("marathon").for_daemons()
 
     def examine_site(self) -> None:
-        """Raise if Marathon runs in a container. The run then uses `site_with_reverted`."""
+        """Raise if Marathon runs in a container. The run then reverts deleted settings."""
         refuse_containers(self.members.selected(), "marathon")
-        self._chapter_run.use_site(self.site_with_reverted)
-
-    def site_with_reverted(self) -> Site:
-        """Return the site with the former values of deleted settings. An apply also prunes the hosts' state files."""
-        members, allowed = self.members.selected(), self.site.marathon.allowed_flags
-        settings = [
-            RevertibleFlags(
-                self.site,
-                host,
-                steps.flag_source(self.site.on(host)),
-                left_to_others=allowed,
-                daemon=steps.service(self.site.on(host), host),
-            )
-            for host in members
-        ]
-        return with_reverted(self.site, members, "marathon", settings)
+        self._chapter_run.use_site(MarathonDaemon(self.members).site_with_reverted)
 
     # 4.1
 
@@ -134,15 +108,7 @@ class MarathonChapter(ChapterWithApps):
         """
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
             self.site.check_files(["marathon"], skip_unknown=self._is_inherited())
-        if upgrades_daemons(review_route(self.hosts(), "marathon"), "marathon"):
-            return self._roll_instances(upgrade=True)
-
-        def installation(host: HostParameters) -> list[Step]:
-            step = self._build_package_step(host)
-            return [*saved.java(self.site), *saved.dependencies(self.site, step.package, step.version), step]
-
-        file = steps.install(self.site, needs_file=False).file
-        return self.members.apply(installation, name=f"rpm -ivh {file.name}", deadline=UPLOAD_DEADLINE)
+        return MarathonDaemon(self.members).install()
 
     def _is_inherited(self) -> bool:
         """Return whether the RPM file was never provided, and every host has Marathon already."""
@@ -182,7 +148,7 @@ class MarathonChapter(ChapterWithApps):
         """
         if self.mode is not Mode.APPLY:
             self._show_unfinished_restore()
-        return self._roll_instances()
+        return MarathonDaemon(self.members).start()
 
     def _show_unfinished_restore(self) -> None:
         """Record and display a failed check if a restore of Marathon's znodes has not finished."""
@@ -192,52 +158,6 @@ class MarathonChapter(ChapterWithApps):
             return
         if not outcome.holds:
             display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0, required=True))
-
-    def _roll_instances(self, upgrade: bool = False) -> ApplyResult:
-        """Configure and (re)start the instances one at a time, the leader last; with `upgrade`, install first."""
-        start_steps = partial(self._build_start_steps, upgrade=upgrade, awaiting=awaiting_mesos(self.members))
-        if self.mode is Mode.APPLY:
-            self._restart_stalled()
-        return self.members.rolling(
-            self._bind_host_flags(start_steps),
-            order=self._order_leader_last,
-            before=self._check_may_restart,
-            until=lambda host: self._ask_during_restart().is_back(host.name),
-            all_well=lambda hosts: self._ask_during_restart().are_back(hosts),
-            name="service marathon start",
-            deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
-            patience=90.0,
-            never_ran=partial(steps.no_instance_ran, self.members),
-        )
-
-    def _restart_stalled(self) -> None:
-        """Restart all stalled instances at once: while one of them is left, no restarted instance may find a leader."""
-        if stalled := stalls.stalled_hosts(self.members):
-            hosts = self.members.only(*stalled)
-            hosts.apply(
-                self._bind_host_flags(self._build_start_steps), name="restart stalled instances", confirms=False
-            )
-
-    def _bind_host_flags(
-        self, start: Callable[[HostParameters, Flags], Sequence[Step]]
-    ) -> Callable[[HostParameters], Sequence[Step]]:
-        """Read Marathon's flags on all its hosts. Return a function that gives `start(host, flags)`, or a refusal."""
-        masters = mesos_flags(MASTER, self.site)
-        return steps_by_host(steps.flag_source(self.site), self.members, start, {"mesos_master": masters})
-
-    def _order_leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        return self._ask_instances().order(hosts)
-
-    def _check_may_restart(self, host: HostParameters) -> CheckOutcome:
-        return can_spare(self.members, host, self._ask_during_restart())
-
-    def _ask_during_restart(self) -> Instances:
-        """Ask all instances and ZooKeeper for their state, passing as `renamable` the hosts whose hostname
-        4.2 writes.
-        """
-        selected = [host.name for host in self.members.managed().selected()]
-        renamable = [name for name in selected if "hostname" not in found_flags(self.site, name, "marathon")]
-        return Instances.ask(self.site, renamable=renamable)
 
     @section("4.2 leader", "One instance leads")
     def check_leader(self) -> CheckResult:
@@ -421,8 +341,7 @@ class MarathonChapter(ChapterWithApps):
     # the parts
 
     def _ask_instances(self) -> Instances:
-        """Return the state of all instances. In plan mode, ZooKeeper is asked only if an instance answers."""
-        return Instances.ask(self.site, ask_zookeeper=self.mode is not Mode.PLAN)
+        return MarathonDaemon(self.members).ask_instances()
 
     def _probe_registration(self) -> CheckOutcome:
         """Check that Mesos lists the framework as active, and that the leader has the desired settings.
@@ -449,44 +368,6 @@ class MarathonChapter(ChapterWithApps):
             with Marathon.of(self.site) as marathon:
                 marathon.info()  # raises if there is no Marathon yet, and so no data
         return StoredState.ask(self.site).within_limit()
-
-    def _build_package_step(self, member: HostParameters) -> Rpm:
-        """Return the step that installs a host's RPM. An upgrade requires that the leader comes last."""
-
-        def leader_last(host: str, _: Change) -> Sequence[Precondition]:
-            return [Precondition(f"{host} does not lead older instances", lambda: self._check_upgrade_order(host))]
-
-        order = UpgradeOrder(self.site, "marathon", self.members, leader_last)
-        return steps.install(self.site.on(member), order, needs_file=False)
-
-    def _check_upgrade_order(self, host: str) -> CheckOutcome:
-        """Check that `host` is a standby, or the last instance to upgrade.
-
-        The first new instance that leads may migrate the state, so no older one may be left by then.
-        """
-        others = {name: versions for name, versions in Inventory.ask(self.members).hosts.items() if name != host}
-        current = ("", self.site.on(host).marathon.version)
-        older = [name for name, versions in others.items() if versions.in_effect("marathon") not in current]
-        instances = self._ask_instances()
-        if older and instances.may_lead(host):
-            text = f"{host} may lead, and {', '.join(older)} must be upgraded first"
-            return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
-        return CheckOutcome(True, "it is a standby, or the last instance")
-
-    def _build_start_steps(
-        self, host: HostParameters, flags: Flags, upgrade: bool = False, awaiting: Collection[str] = ()
-    ) -> Sequence[Step]:
-        """Return the steps that configure and start one instance, after that of its package in an upgrade or a plan.
-
-        `awaiting`: the hosts whose package of Mesos is still to be replaced.
-        """
-        installation: list[Step] = []
-        if upgrade:
-            installation.append(OwnUnit(flags.source))
-        if upgrade or self.mode is Mode.PLAN:  # a plan foresees the files and the start of a pending package
-            installation.append(self._build_package_step(host))
-        start = steps.start_steps(self.site, host, flags, self.members, awaits_mesos=host.name in awaiting)
-        return (*installation, *start)
 
     def _deploy_definition(self, app: App) -> ApplyResult:
         """Plan, apply or verify an app. With drills on, the demonstration `hello` keeps its number of instances."""

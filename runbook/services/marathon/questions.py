@@ -12,8 +12,8 @@ from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
-from runbook.services.marathon.daemon.checks import join_times, views_of
 from runbook.services.marathon.definitions import App, app_of
+from runbook.services.marathon.instances.checks import join_times, views_of
 from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import ClassVar
 
 import pandas as pd
@@ -13,27 +12,28 @@ from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import ProgramVersion
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.hosts import Hosts
-from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
-from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.mesos import steps
-from runbook.services.mesos.configuration import daemon
-from runbook.services.mesos.flags import MASTER, directories, flag_source, program_of
-from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
-from runbook.site import Role, Site
+from runbook.services.mesos.flags import directories, program_of
+from runbook.services.mesos.packaged import MesosDaemon
 from runbook.views.tables import Table
 
 
 class MesosChapter(Chapter):
-    """The base class of the chapters about mesos-master and mesos-slave. `program` is the name of one of them."""
+    """The base class of the chapters about mesos-master and mesos-slave."""
 
-    program: ClassVar[str]
+    daemon: ClassVar[type[MesosDaemon]]
+
+    @property
+    def program(self) -> str:
+        """mesos-master or mesos-slave."""
+        return self.daemon.program
 
     @property
     def members(self) -> Hosts:
         """The hosts with the role of `program`."""
-        return self.hosts(steps.ROLES[self.program]).for_daemons()
+        return self.hosts(self.daemon.role).for_daemons()
 
     @property
     def log_dir(self) -> str:
@@ -50,35 +50,9 @@ class MesosChapter(Chapter):
         return program_of(self.site, self.program)
 
     def examine_site(self) -> None:
-        """Raise if a selected daemon runs in a container; then make `site_with_reverted` the site of this run."""
+        """Raise if a selected daemon runs in a container. The run then reverts deleted settings."""
         refuse_containers(self.members.selected(), *self.needs)
-        self._chapter_run.use_site(self.site_with_reverted)
-
-    def site_with_reverted(self) -> Site:
-        """Return the site with the former values of deleted settings. In mode apply this updates the state files."""
-        members, mesos = self.members.selected(), self.site.mesos
-        allowed = (mesos.master if self.program == MASTER else mesos.slave).allowed_flags
-        settings = [
-            RevertibleFlags(
-                self.site,
-                host,
-                flag_source(self.program, self.site.on(host)),
-                left_to_others=allowed,
-                daemon=daemon(self.site.on(host), self.program, host),
-            )
-            for host in members
-        ]
-        return with_reverted(self.site, members, flag_source(self.program).role, settings)
-
-    def _install_or_upgrade(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
-        """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
-        if upgrades_daemons(review_route(self.hosts(), role), role):
-            return upgrade()
-        order = UpgradeOrder(self.site, role, self.members)
-        command = "rpm -Uvh" if self.site.saved_software else "yum install"
-        return self.members.apply(
-            lambda host: steps.install(self.site.on(host), order), name=f"{command} {self.site.mesos.package}"
-        )
+        self._chapter_run.use_site(self.daemon(self.members).site_with_reverted)
 
     def _tabulate_versions(self) -> Table:
         """Return a table of the installed versions on each host, and write them to the record."""

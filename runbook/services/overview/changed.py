@@ -15,31 +15,27 @@ from functools import partial
 
 from runbook._util.concurrency import run_concurrently
 from runbook.causes import Area, ClusterReading, Kind
-from runbook.causes.areas import NEEDS_IN_PLACE, ROLE
+from runbook.causes.areas import AREA, NEEDS_IN_PLACE, ROLE
 from runbook.causes.catalogue import causes_of
 from runbook.causes.diagnosis import Diagnosis
+from runbook.cluster.daemon import DAEMON_ROLES, daemon_of
 from runbook.errors import RunbookError
 from runbook.findings import NO_ACCESS_ID, Severity
 from runbook.remote.diff import masked_diff
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import DIFFERING, Status
 from runbook.secrets import mask
-from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
+from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 from runbook.services.common.rules.log import errors_among, recent_lines
-from runbook.services.docker.chapter import DockerHosts
-from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.definitions import app_of
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import answering_client, declared_instances
-from runbook.services.marathon.rules.daemon import MarathonDaemon
-from runbook.services.mesos.master.chapter import MesosMasters
-from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
-from runbook.services.mesos.slave.chapter import MesosSlaves
+from runbook.services.marathon.rules.daemon import MarathonOnHost
+from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.services.overview.comparison import compared_sections
 from runbook.services.overview.parts import PartStatus
-from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
 
 COMPARED = 5
@@ -47,14 +43,7 @@ COMPARED = 5
 
 _ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=(?:info|warn)|: warning: ")
 _DAEMONS: Mapping[Area, type[HostDaemon]] = {
-    kind.area: kind for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
-}
-_CHAPTERS: Mapping[Area, type[DockerHosts | ZooKeeper | MesosMasters | MesosSlaves | MarathonChapter]] = {
-    Area.DOCKER: DockerHosts,
-    Area.ZOOKEEPER: ZooKeeper,
-    Area.MASTERS: MesosMasters,
-    Area.SLAVES: MesosSlaves,
-    Area.MARATHON: MarathonChapter,
+    kind.area: kind for kind in (DockerOnHost, ZooKeeperOnHost, MasterOnHost, SlaveOnHost, MarathonOnHost)
 }
 
 
@@ -187,10 +176,11 @@ def _build_applied_site(hosts: Hosts, area: Area) -> Site:
     """Return the site with the former values of deleted settings, which an apply would restore. Reads the hosts, and
     emits notes.
     """
-    if area not in _CHAPTERS:
+    role = ROLE[area]
+    if role not in DAEMON_ROLES or AREA[role] is not area:
         return hosts.site
     try:
-        return _CHAPTERS[area].included(hosts).site_with_reverted()
+        return daemon_of(role, hosts).site_with_reverted()
     except RunbookError:  # the chapter refuses this host, and its steps tell why
         return hosts.site
 
@@ -200,7 +190,7 @@ def _find_last_error(cluster: ClusterReading, area: Area, host: str) -> str:
     if area not in _DAEMONS:
         return ""
     daemon = _DAEMONS[area](cluster, cluster.host(host))
-    lines = daemon.complaints if isinstance(daemon, ZooKeeperDaemon) else recent_lines(daemon)
+    lines = daemon.complaints if isinstance(daemon, ZooKeeperOnHost) else recent_lines(daemon)
     errors = [line for line in errors_among(lines) if not _ROUTINE.search(line)]
     return mask(errors[-1].strip()) if errors else ""
 

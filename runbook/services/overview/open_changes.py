@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from runbook.cluster.daemon import DAEMON_ROLES, daemon_of
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.files import text_of
@@ -14,6 +15,7 @@ from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import HostUndo
 from runbook.remote.engine.reconciling import Observation, read_observation, reconcile
 from runbook.remote.engine.restartable import Restartable, as_daemon
+from runbook.remote.hosts import Hosts
 from runbook.rollout.locks.holder import HOST_FILE, Holder
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.services.overview.parts import WELL, PartStatus
@@ -38,10 +40,10 @@ class OpenChanges:
     observations: Sequence[Observation]
 
     @classmethod
-    def read(cls, site: Site, facts: HostFacts) -> OpenChanges:
+    def read(cls, hosts: Hosts, facts: HostFacts) -> OpenChanges:
         """Read a host. Raises what `host_note.read` raises."""
         state = host_note.read(facts) or HostUndo()
-        daemons = _list_daemons(site, site.host(facts.name)) if state.restarts else ()
+        daemons = _list_daemons(hosts, hosts.site.host(facts.name)) if state.restarts else ()
         observations = [read_observation(daemon, facts, state) for daemon in daemons if state.restart_by(daemon.label)]
         return cls(facts.name, state, observations)
 
@@ -55,18 +57,9 @@ class OpenChanges:
         return [f"unfinished on {self.host}: {text}" for text in state.unfinished(apart_from=running)]
 
 
-def _list_daemons(site: Site, host: HostParameters) -> Iterator[Restartable]:
+def _list_daemons(hosts: Hosts, host: HostParameters) -> Iterator[Restartable]:
     """Return the steps of the restartable daemons that the roles of a host have."""
-    # These import the steps of five chapters, which a cluster without an open change does not need.
-    from runbook.services.docker import steps as docker
-    from runbook.services.zookeeper import steps as zookeeper
-    from runbook.services.zookeeper.connection import readers
-
-    steps = list(readers(site, host))
-    if "zookeeper" in host.roles:
-        steps.append(zookeeper.service(site.on(host)))
-    if "docker" in host.roles:
-        steps.append(docker.service(site.on(host)))
+    steps = [daemon_of(role, hosts).service(host) for role in DAEMON_ROLES if role in host.roles]
     return filter(None, map(as_daemon, steps))
 
 

@@ -13,7 +13,7 @@ from runbook.findings import Finding, Severity
 from runbook.secrets import mask
 from runbook.services.marathon.apps.completeness import app_state, has_just_failed
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon.framework import FrameworkStanding
+from runbook.services.marathon.instances.framework import FrameworkStanding
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
@@ -22,13 +22,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import election, leader_state, master_views
-from runbook.services.overview.daemon_states import (
-    UNKNOWN,
-    failure_state,
-    instance_state,
-    master_state,
-    slave_state,
-)
+from runbook.services.overview.daemon_states import UNKNOWN, failure_state, instance_state, master_state, slave_state
 from runbook.services.registry.questions import is_read_only
 from runbook.services.zookeeper import questions as zookeeper
 from runbook.services.zookeeper.checks import Ensemble

@@ -18,7 +18,7 @@ from runbook.errors import Problem
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.marathon.daemon.steps import needs_no_file
+from runbook.services.marathon.instances.steps import needs_no_file
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import ask
 from runbook.site import ROLES, Site

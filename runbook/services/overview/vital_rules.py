@@ -13,7 +13,7 @@ from runbook.causes.rule import Rule
 from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.rules import limits, starting
-from runbook.services.common.rules.daemon import DockerDaemon
+from runbook.services.common.rules.daemon import DockerOnHost
 from runbook.services.docker.rules import bridged
 from runbook.services.docker.rules import daemon as docker
 from runbook.services.docker.rules import network as docker_network
@@ -21,7 +21,7 @@ from runbook.services.docker.rules import storage as docker_storage
 from runbook.services.marathon.rules import containers as tasks
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.rules import settings as mesos
-from runbook.services.mesos.rules.daemons import SlaveDaemon
+from runbook.services.mesos.rules.daemons import SlaveOnHost
 from runbook.services.mysql.rules import server as mysql
 from runbook.services.overview.rules import access, disks, kernel, network
 from runbook.services.registry.rules import clients as registry_clients
@@ -34,14 +34,14 @@ from runbook.site.as_found import TRUST, found_on
 VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
     "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit),
     "masters": (mesos.of_master,),
-    "slaves": (limits.suspended(SlaveDaemon), mesos.of_slave),
+    "slaves": (limits.suspended(SlaveOnHost), mesos.of_slave),
     "apps": (tasks.of_tasks, tasks.suspended),
     "registry": (registry.writes, registry_clients.trust, registry_clients.way, bridged.to_registry, web_ui.lists),
     "MySQL": (mysql.data,),
     "hosts": (
         *(access.answers, disks.known_disks, disks.room, disks.writable, disks.mounted),
         *(kernel.memory, kernel.limits, kernel.forwarding, network.routes),
-        *(starting.down(DockerDaemon), limits.memory(DockerDaemon), docker.answers, docker.settings, docker.LOG),
+        *(starting.down(DockerOnHost), limits.memory(DockerOnHost), docker.answers, docker.settings, docker.LOG),
         *(docker_network.chains, docker_network.masquerading, docker_network.bridge, docker_storage.pool),
     ),
 }

@@ -71,7 +71,7 @@ class Vitals:
         damaged, open_changes = [], []
         for name in read:
             try:
-                open_changes.append(OpenChanges.read(cluster.site, cluster.host(name)))
+                open_changes.append(OpenChanges.read(cluster.hosts, cluster.host(name)))
             except FactUnknown as error:
                 not_seen.append(f"unfinished changes of {name}: {mask(error.cause)}")
             except RunbookError as error:

@@ -24,7 +24,7 @@ from runbook.remote.ssh.shell import quote
 from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.common.systems import with_systemd
-from runbook.services.docker.steps import one_at_a_time
+from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, steps, trust
 from runbook.services.registry.certificate import Certificate
@@ -107,7 +107,7 @@ class RegistryChapter(ChapterWithApps):
         self._check_unselected_registry()
         trusts = self._read_trusts()
         trust_steps = partial(self._build_trust_steps, unused=dict(trusts), due=self._find_due_apps(trusts))
-        return one_at_a_time(self.dockers.for_daemons(), trust_steps, trusts, "trust in the registry")
+        return DockerDaemon(self.dockers.for_daemons(), trusts).one_at_a_time(trust_steps, "trust in the registry")
 
     def _find_due_apps(self, trusts: Mapping[str, Trust]) -> frozenset[str]:
         """Return the apps that earlier chapters will start, if this is a plan in which Docker may be restarted."""

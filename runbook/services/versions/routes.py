@@ -24,9 +24,6 @@ from runbook.services.versions.table import (
     version_of_tag,
 )
 
-UPGRADE = "upgrade"
-"""The gate for a change of the version of an installed package."""
-
 GUIDE = "docs/how-to/upgrade.md"
 
 ORDER = (Component.ZOOKEEPER, Component.MESOS, Component.MARATHON, Component.DOCKER)

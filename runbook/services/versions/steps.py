@@ -9,11 +9,12 @@ from runbook.facts import HostFacts
 from runbook.facts.packages import installed_version
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
+from runbook.remote.gates.approval import UPGRADE
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.steps import package_mark
 from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.versions.order import UpgradeOrder
-from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
+from runbook.services.versions.routes import Hop, refuse, require_hop
 from runbook.services.versions.table import CGROUP_V2, Component, VersionRange, conflict
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Package, Rpm

@@ -5,8 +5,8 @@ Begin with `chapter.ZooKeeper`, then read `steps`: the desired state of a member
 A setting takes the way that `services.common.daemon` describes:
 
 - read: `config` (zoo.cfg), `settings` (the keys of each version), `member`; compare: `running`; write: `writing`
-- restart: `daemon.ManagedMember`, with `restart` (what it activates and loses) and `guard` (quorum and data)
-- check: `rolling.EnsembleStart`; roll back: `daemon.ManagedMember`
+- restart: `member_service.ManagedMember`, with `restart` (what it activates and loses) and `guard` (quorum and data)
+- check: `daemon.ZooKeeperDaemon`; roll back: `member_service.ManagedMember`
 
 Beside that way:
 

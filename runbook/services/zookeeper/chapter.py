@@ -25,17 +25,17 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.reverting import name_leftover, with_reverted
+from runbook.services.common.daemon.reverting import name_leftover
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
 from runbook.services.zookeeper.checks import Ensemble, declare_test_znodes, read_alike, written_and_read
 from runbook.services.zookeeper.connection import connection_steps, readers
-from runbook.services.zookeeper.foreign import RevertibleZooCfg, foreign_findings
+from runbook.services.zookeeper.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.foreign import foreign_findings
 from runbook.services.zookeeper.guard import FILES_FIRST
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, foresee_canary, without_restart
 from runbook.services.zookeeper.member import newest_log
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE
-from runbook.services.zookeeper.rolling import EnsembleStart
 from runbook.services.zookeeper.running import (
     RunningMember,
     ensemble_of,
@@ -44,8 +44,8 @@ from runbook.services.zookeeper.running import (
     refuse_split,
     running_members,
 )
-from runbook.services.zookeeper.steps import identity, service, settings
-from runbook.site import HostParameters, Site
+from runbook.services.zookeeper.steps import identity, settings
+from runbook.site import HostParameters
 from runbook.views.tables import Table
 
 _LINES = 5
@@ -72,10 +72,10 @@ class ZooKeeper(Chapter):
     def examine_site(self) -> None:
         """Refuse containers, missing archives, and member lists or ports that would break the ensemble.
 
-        The run then uses `site_with_reverted`. No host is changed.
+        The run then reverts deleted settings. No host is changed.
         """
         refuse_containers(self._members.selected(), "zookeeper")
-        self._chapter_run.use_site(self.site_with_reverted)
+        self._chapter_run.use_site(ZooKeeperDaemon(self._members).site_with_reverted)
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
@@ -85,16 +85,6 @@ class ZooKeeper(Chapter):
             refuse_split(self.site, running)
             refuse_other_port(self.site, running)
 
-    def site_with_reverted(self) -> Site:
-        """Return the site with the former values of deleted settings. An apply also prunes the hosts' state files."""
-        members, parameters = self._members.selected(), self.site.zookeeper
-        allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
-        settings = [
-            RevertibleZooCfg(self.site, host, left_to_others=allowed, daemon=service(self.site.on(host)))
-            for host in members
-        ]
-        return with_reverted(self.site, members, "zookeeper", settings)
-
     @section("1.1", "Address of the ensemble")
     def write_connection_string(self) -> ApplyResult:
         """Write /etc/mesos/zk on every host that is a member or looks up a leader.
@@ -103,7 +93,7 @@ class ZooKeeper(Chapter):
         """
         names = [host.name for host in self.site.hosts if CONNECTION_ROLES.intersection(host.roles)]
         hosts = self.hosts().only(*names).for_daemons()
-        return hosts.apply(connection_steps(hosts), name="/etc/mesos/zk", read_by=partial(readers, self.site))
+        return hosts.apply(connection_steps(hosts), name="/etc/mesos/zk", read_by=partial(readers, hosts))
 
     @section("2.2.1", "Ids of the members")
     def write_member_ids(self) -> ApplyResult:
@@ -127,7 +117,7 @@ class ZooKeeper(Chapter):
         return self._members.apply(steps, name="zoo.cfg", read_by=self._list_daemon_steps)
 
     def _list_daemon_steps(self, host: HostParameters) -> list[Step]:
-        return [service(self.site.on(host))]
+        return [ZooKeeperDaemon(self._members).service(host)]
 
     @section("2.2.2 foreign", "Foreign settings")
     def check_foreign_settings(self) -> Findings:
@@ -156,7 +146,8 @@ class ZooKeeper(Chapter):
         A member is stopped only if the others keep a quorum, and must serve again before the next one is stopped.
         Raises ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
         """
-        running = self._read_running_members()
+        daemon = ZooKeeperDaemon(self._members)
+        running = daemon.before
         manual = [host.name for host in self._members if not self.site.on(host).zookeeper.start_at_boot]
         way = f"`systemctl disable {UNIT}` ends its starts at boot"
         name_leftover(self._members.only(*manual), UNIT_FILE, OWN_UNIT, "zookeeper.start_at_boot", way)
@@ -164,14 +155,14 @@ class ZooKeeper(Chapter):
             self._fail_if_data_hosts_unselected(running)
         if self.mode is Mode.APPLY:
             self.store("marathon", lambda: _summarize_marathon(before_restart(self.site)))
-        return self._start_in_turn(EnsembleStart(self.site, self.mode, self._members, running))
+        return self._start_in_turn(daemon)
 
-    def _start_in_turn(self, start: EnsembleStart) -> ApplyResult:
+    def _start_in_turn(self, daemon: ZooKeeperDaemon) -> ApplyResult:
         """Run the rolling start. Set `_restarted` if a member was, may have been, or would be restarted."""
         earlier = self._restarted
         self._restarted = True  # a call that fails may have restarted members
         try:
-            result = start.roll_out()
+            result = daemon.start()
         except FreshFactsNeeded:  # it comes before any change
             self._restarted = earlier
             raise

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
+from runbook.cluster.daemon import daemon_of
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.files import text_of
 from runbook.remote.engine.step import Step
@@ -12,10 +11,11 @@ from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.flag_source import ZK_FILE, FlagSource
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.znodes import is_other, refusal_of_move
-from runbook.services.marathon.daemon import steps as marathon
-from runbook.services.mesos.configuration import daemon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
-from runbook.site import HostParameters, Role, Site
+from runbook.site import HostParameters, Role
+
+_READERS: tuple[Role, ...] = ("mesos_master", "mesos_slave", "marathon")
 
 
 def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
@@ -33,13 +33,9 @@ def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
     return connection_file(site)
 
 
-def readers(site: Site, host: HostParameters) -> Iterator[Step]:
-    """Yield the steps of the daemons that read the file on a host."""
-    for role, program in (("mesos_master", MASTER), ("mesos_slave", SLAVE)):
-        if role in host.roles:
-            yield daemon(site.on(host), program, host)
-    if "marathon" in host.roles:
-        yield marathon.service(site.on(host), host)
+def readers(hosts: Hosts, host: HostParameters) -> list[Step]:
+    """Return the steps of the daemons that read the file on a host."""
+    return [daemon_of(role, hosts).service(host) for role in _READERS if role in host.roles]
 
 
 def _may_name_other_znode(url: str | Unknown, desired: str, host: HostParameters) -> bool:

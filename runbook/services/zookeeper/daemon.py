@@ -1,287 +1,153 @@
-"""The daemon of a member: when it must restart, as which user, and whether zkServer.sh or a unit starts it."""
+"""ZooKeeper as a `Daemon`: start and restart the members one at a time, and check each before the next one."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property, partial
 
-from runbook.errors import StepFailed
+from runbook.cluster.daemon import Comparison, Daemon
+from runbook.cluster.judged_step import JudgedStep
 from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, PathStatus
-from runbook.facts.logs import LogEnd
-from runbook.facts.processes import ProcessDetails
-from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
-from runbook.services.common.daemon.costs import add_cost_gates, add_foreign_gate, add_start_gates
-from runbook.services.common.daemon.flag_source import ZK_FILE
-from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.zookeeper import process
-from runbook.services.zookeeper.files import MemberFiles, note_files, read_paths
-from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, is_directory, newest_log
-from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
-from runbook.services.zookeeper.restart import (
-    MemberRestart,
-    find_undeclared_keys,
-    refuse_moved_data,
-    settings_to_activate,
-)
-from runbook.services.zookeeper.running import RunningSettings
-from runbook.site import Site
-from runbook.steps import CommandService
-from runbook.steps.services import starts
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.restartable import Restartable
+from runbook.remote.engine.step import Step
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
+from runbook.services.common.daemon.first_start import holds_on_all
+from runbook.services.common.daemon.refusals import RefusedSettings
+from runbook.services.common.daemon.reverting import with_reverted
+from runbook.services.zookeeper import peers
+from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.foreign import RevertibleZooCfg
+from runbook.services.zookeeper.member import HostMember, entries, newest_log
+from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
+from runbook.services.zookeeper.steps import identity, service, settings, with_unit
+from runbook.services.zookeeper.writing import DeclaredKeys
+from runbook.site import HostParameters, Site
+from runbook.steps import CommandService, Service
 
 
-@dataclass(frozen=True)
-class MemberService(CommandService):
-    """The ZooKeeper daemon of one host, restarted if it is older than its files or runs with other settings.
+class ZooKeeperDaemon(Daemon):
+    """The members of the ensemble."""
 
-    No restart is needed if ZooKeeper wrote zoo.cfg itself, as it does for a reconfiguration from 3.5 on. In this case
-    zoo.cfg and the dynamic file were changed at the same time.
-    """
+    role = "zookeeper"
 
-    zoo_cfg: str = ""
-    running_settings: RunningSettings | None = None
+    def __init__(self, hosts: Hosts) -> None:
+        super().__init__(hosts)
+        self._planned: set[str] = set()
 
-    @property
-    def needed_facts(self) -> Sequence[AnyFact]:
-        return (*super().needed_facts, *([FileText(self.zoo_cfg)] if self.zoo_cfg else ()))
+    @cached_property
+    def before(self) -> Mapping[str, RunningMember]:
+        """The processes and files of the members that answer, as they were at the first use."""
+        return running_members(self.site, self.hosts)
 
-    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
-        """Compare as for any service, but ignore a newer zoo.cfg that ZooKeeper wrote itself in a reconfiguration."""
-        step = self
-        if self.zoo_cfg and self.zoo_cfg not in pending and self._was_reconfigured(host):
-            step = replace(self, restart_if_newer=tuple(path for path in self.restart_if_newer if path != self.zoo_cfg))
-        return super(MemberService, step).compare_on(host, pending)
+    def service(self, host: HostParameters) -> Restartable:
+        return service(self.site.on(host))
 
-    def _was_reconfigured(self, host: HostFacts) -> bool:
-        """Return whether zoo.cfg and its dynamic file were written together, as ZooKeeper's `reconfig` does."""
-        dynamic = ConfigFiles(host, self.zoo_cfg, self.pid_file).dynamic_path
-        if dynamic is None:
+    def start(self) -> ApplyResult:
+        return self.roll_out(self._list_start_steps, "zkServer.sh")
+
+    def site_with_reverted(self) -> Site:
+        members, parameters = self.hosts.selected(), self.site.zookeeper
+        allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
+        files = [
+            RevertibleZooCfg(self.site, host, left_to_others=allowed, daemon=self.service(host)) for host in members
+        ]
+        return with_reverted(self.site, members, self.role, files)
+
+    def list_comparisons(self) -> Iterator[Comparison]:
+        yield "2.2.1", partial(self.hosts.apply, partial(identity, self.site))
+        yield "2.2.2", partial(self.hosts.apply, partial(settings, self.site))
+        yield "1.2", self.start
+
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        return JudgedStep(step, replace(service(self.site.on(host), hosts=self.hosts), running=step.running))
+
+    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        return JudgedStep(step, service(self.site.on(host), hosts=self.hosts), refusal=self._refuse_pattern(name))
+
+    def can_spare(self, host: HostParameters) -> CheckOutcome:
+        return Ensemble.ask(self.site).can_spare(host.name)
+
+    def can_rejoin(self, host: HostParameters) -> CheckOutcome:
+        return peers.can_rejoin(self.site, host.name, self.hosts)
+
+    def is_complete(self) -> CheckOutcome:
+        return Ensemble.ask(self.site).complete()
+
+    def never_ran(self) -> bool:
+        return holds_on_all(self.hosts, self.role, self._is_unused)
+
+    def _is_unused(self, host: HostFacts) -> bool:
+        """Return whether the host has no ZooKeeper process, no data and no log. Raises FactUnknown."""
+        site = self.site.on(host.name)
+        member = HostMember(site, host)
+        if member.process or member.candidates or newest_log(host, site.zookeeper.log_dir):
             return False
-        times = [file.modified for file in host.existing(map(PathStatus, (self.zoo_cfg, dynamic)))]
-        return len(times) == 2 and abs(times[0] - times[1]) < WRITTEN_TOGETHER
+        directories = filter(None, (site.zookeeper.data_dir, member.files.path_of("dataLogDir")))
+        return not any(entries(host, f"{directory}/version-2") for directory in directories)
 
-    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Plan as for any service; also plan a restart if the process reports other settings than its files."""
-        change = super().plan_on(host, pending)
-        running = self.running_settings
-        if change is not None or running is None or not running.differences:
-            return change
-        process = self.process_on(host)
-        if process is None or str(process.pid) != running.pid:
-            return None
-        summary = f"restart, because it runs with other settings than its files: {', '.join(running.differences)}"
-        return Change(summary, before_after(running.differences), actions=("stop", "start"))
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        """Return stopped members first, then followers, then the leader, so that there is only one election."""
+        return ensemble_of(self.site, self.before).order(hosts)
 
+    def _list_start_steps(self, host: HostParameters) -> list[Step]:
+        """Return the steps that write the settings of a member, and start or restart it if it needs that."""
+        member = self._read_member(host)
+        if member is not None and member.problem:  # its process could not be compared with its files
+            return [
+                RefusedSettings("zookeeper", member.problem, "fix this error on the host, then repeat this command")
+            ]
+        site = self.site.on(host)
+        files = self._list_file_steps(host, member)
+        differences = member.settings(self.site, host) if member else None
+        return [*files, *with_unit(site, service(site, differences, hosts=self.hosts))]
 
-WRITTEN_TOGETHER = 2.0
-"""Maximum number of seconds between ZooKeeper's writes of the dynamic file and of zoo.cfg."""
+    def _read_member(self, host: HostParameters) -> RunningMember | None:
+        """Return a member's state: from `before` on the first call (adds it to `_planned`), then read anew."""
+        if host.name in self._planned and host.name in self.before:
+            return running_members(self.site, self.hosts.only(host.name)).get(host.name)
+        self._planned.add(host.name)
+        return self.before.get(host.name)
 
+    def _list_file_steps(self, host: HostParameters, member: RunningMember | None) -> Sequence[Step]:
+        """Return the steps for myid and zoo.cfg in a plan; in an apply, zoo.cfg's only if declared settings differ."""
+        if self.hosts.mode is Mode.PLAN:  # it also shows the restarts that its changes to myid and zoo.cfg will need
+            return *identity(self.site, host), *settings(self.site, host)
+        if self.hosts.mode is Mode.VERIFY or member is None:
+            return ()
+        declared = DeclaredKeys(self.site.on(host), self.site.declared(host, "zookeeper"))
+        if declared.changed(member.config):  # section 2.2.2 has deferred them
+            return settings(self.site, host)
+        return ()
 
-# A stopped member is started by the unit that would start this installation at boot, if there is one.
-_CHOOSE_UNIT = rf"""
-running=$(running_unit); unit=$running
-pid_of >/dev/null || for f in /etc/systemd/system/*.wants/*.service; do
-  case ${{f##*/}} in
-    (zookeeper.service|zookeeper-server.service) ;;
-    (*) grep -qsE '^{START_COMMAND}' "$f" || continue;;
-  esac
-  ! grep -qsF -e "$home/bin/zkServer.sh" -e "$conf/" "$f" || unit=${{f##*/}}
-done
-"""
+    def works(self, host: HostParameters) -> CheckOutcome:
+        """Check that a member serves, with its old or its new settings."""
+        return ensemble_of(self.site, running_members(self.site, self.hosts)).is_back(host.name)
 
-# The variables come from a process of the member's user, so only that user's shell gets them, and no command line does.
-# zkServer.sh is given zoo.cfg if it would read another one.
-_INHERIT = r"""
-inheriting() {
-  _heir=$1; shift
-  printf %s "$inherited" | as_user "$_heir" sh -c 'eval "$(cat)"; exec "$@" </dev/null' sh "$@"
-}
-config=$conf/zoo.cfg
-[ -d "$home/conf" ] && [ "$(readlink -f "$home/conf/zoo.cfg")" != "$(readlink -f "$config")" ] || config=
-"""
+    def is_back_as_declared(self, host: HostParameters) -> CheckOutcome:
+        """Check that a member serves again, and reports the declared settings."""
+        running = running_members(self.site, self.hosts)
+        ensemble = ensemble_of(self.site, running)
+        if ensemble[host.name].has_process is False and not ensemble[host.name].runs:
+            text = f"ZooKeeper on {host.name} exited after it was started"
+            return CheckOutcome(False, text, hint="run the diagnosis (section 1.3)", final=True)
+        serves = ensemble.is_back(host.name)
+        ignored = self._describe_ignored_settings(host, running.get(host.name))
+        if serves.holds and ignored:
+            text = f"ZooKeeper on {host.name} reports {ignored[0]}"
+            return CheckOutcome(False, text, hint="correct the value in `settings`", final=True)
+        return serves
 
-# They end with the process, and may contain secrets. So the host keeps them for a rollback, and the journal does not.
-# Release 0.5.0 kept them in the backup of its record. A member that the runbook has never stopped has none.
-_KEEP_VARIABLES = '(umask 077; printf %s "$inherited" > {kept}) || exit 1\n'
-_FORMER_VARIABLES = """\
-for kept in {kept} "$RUNBOOK_BACKUP/.rollback/zookeeper-variables"; do
-  [ ! -e "$kept" ] || inherited=$(cat "$kept") || exit 1
-done
-"""
-
-_START_UNIT = """\
-restart_unit() {
-  systemctl daemon-reload; systemctl reset-failed "$unit" 2>/dev/null
-  systemctl restart "$unit" || { systemctl --no-pager --full -n 20 status "$unit" >&2; false; }
-}
-"""
-
-
-@dataclass(frozen=True)
-class ManagedMember(MemberService):
-    """The member of a site. A restart changes nothing else about it that its plan does not show.
-
-    It keeps its user, unless `zookeeper.user` names another, and the unit that started it. With
-    `zookeeper.start_at_boot`, a member that was started by hand is restarted by the runbook's unit. A start that
-    activates files which others changed (`MemberFiles`) needs the gate `activate-foreign-flags`. It keeps the options
-    and variables of its process, or is refused before the stop (`MemberRestart`).
-    """
-
-    site: Site = field(kw_only=True, repr=False, compare=False)
-
-    @property
-    def functions(self) -> str:
-        return process.functions(self.site)
-
-    @property
-    def needed_facts(self) -> Sequence[AnyFact]:
-        return (*super().needed_facts, FileText(UNIT_FILE))
-
-    def process_on(self, host: HostFacts) -> ProcessDetails | None:
-        return HostMember(self.site, host).process
-
-    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
-        """Return how the daemon differs from the desired state, including what started it.
-
-        Raises StepFailed if the pid file does not name the running member, or if ZooKeeper runs in a container.
-        """
-        member = HostMember(self.site, host)
-        if member.process is None and member.candidates:
-            pid = member.candidates[-1].pid
-            raise StepFailed(
-                f"ZooKeeper runs as process {pid}, but {self.pid_file} does not contain that pid: zkServer.sh cannot "
-                "stop it, and would start a second one",
-                f"correct zookeeper.pid_dir; or, if the file was lost: echo {pid} > {quote(self.pid_file)}",
-            )
-        if member.site.zookeeper != self.site.zookeeper:
-            raise StepFailed("the step ignores the overrides of this host", "build it from `site.on(host)`")
-        if member.process is None and (containers := daemon_containers(self.site, member.host, ["zookeeper"])):
-            raise StepFailed(
-                f"{containers['zookeeper']}: the runbook neither stops it nor starts a second one", BY_HAND
-            )
-        differences = dict(super().compare_on(host, pending))
-        if self.running and member.process and self._needs_own_unit(member, pending):
-            differences["started by"] = (member.unit or "zkServer.sh", UNIT)
-        return differences
-
-    def _needs_own_unit(self, member: HostMember, pending: frozenset[str]) -> bool:
-        return self.site.zookeeper.start_at_boot and (UNIT_FILE in pending or member.has_own_unit)
-
-    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Plan the start, restart or stop, with the gates for the settings and files that it activates.
-
-        Raises StepFailed if the member could not start, or would lose data or settings.
-        """
-        change = super().plan_on(host, pending)
-        if change is None or not starts(change):
-            return change
-        files = MemberFiles.read(self.site, host)
-        if obstacle := files.obstacle() or self._find_unit_obstacle(files.member, pending):
-            raise StepFailed(*obstacle)
-        if files.user != "root":
-            change = replace(change, summary=f"{change.summary} (as user {files.user})")
-        changed = files.changes(self.site.zookeeper.allowed_settings)
-        if "stop" not in change.actions:
-            consequence = f"the start may activate changes by others: {'; '.join(map(str, changed))}"
-            change = add_foreign_gate(change, changed, consequence)
-            keys, allowed = find_undeclared_keys(files.member), self.site.zookeeper.allowed_settings
-            if "dataLogDir" in keys and is_directory(host, f"{self.site.zookeeper.data_dir}/version-2"):
-                refuse_moved_data(files.member, self.zoo_cfg, reported={})
-            return add_start_gates(change, "zookeeper", "zoo.cfg", keys, allowed)
-
-        reported = self.running_settings.differences if self.running_settings else {}
-        refuse_moved_data(files.member, self.zoo_cfg, reported)
-        change = add_cost_gates(change, settings_to_activate(files.member))
-        return self._compare_with_next_start(files, pending).guarded(
-            change, [str(file) for file in changed if file.waits]
-        )
-
-    def _compare_with_next_start(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
-        """Return the comparison of the process with its next start. Raises StepFailed if that would lose a setting."""
-        unit = UNIT if self._needs_own_unit(files.member, pending) else files.member.unit
-        edited = any(file.waits for file in files.changes(()))
-        comparison = MemberRestart.read(files.member, unit, edited)
-        if comparison.lost:
-            places = f"{self.site.zookeeper.conf_dir}/zookeeper-env.sh{unit and ' or in the unit'}"
-            raise StepFailed(
-                f"ZooKeeper is not restarted: {unit or 'zkServer.sh'} would lose {', '.join(comparison.lost)}",
-                f"to keep these settings, put them in {places} (JVM options go in SERVER_JVMFLAGS). To drop them, "
-                "restart this member by hand: "
-                f"{KEEP_QUORUM}",
-            )
-        return comparison
-
-    def _find_unit_obstacle(self, member: HostMember, pending: frozenset[str]) -> tuple[str, str] | None:
-        """Return message and hint if the runbook's unit would find no Java, or another unit has the wrong user."""
-        if self._needs_own_unit(member, pending):
-            conf = self.site.zookeeper.conf_dir
-            if has_java(member.host, conf):
-                return None
-            return f"{UNIT} would not find Java: systemd reads no profile", f"set JAVA_HOME in {conf}/java.env"
-        if member.process and member.unit and self.user not in (None, member.process.user):
-            message = f"{member.unit} runs ZooKeeper as {member.process.user}, expected {self.user}"
-            return message, "correct zookeeper.user, or User= in that unit"
-        return None
-
-    def read_daemon(self, host: HostFacts) -> DaemonReading:
-        daemon = super().read_daemon(host)
-        unit = HostMember(self.site, host).unit or ""
-        return replace(daemon, shared=(ZK_FILE,), details=daemon.details | {"unit": unit})
-
-    def files_at_restart(self, host: HostFacts) -> Sequence[str]:
-        watched = super().files_at_restart(host)
-        return (*watched, *read_paths(self.site)) if watched else ()
-
-    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
-        """Plan the rollback. Raises StepFailed if a foreign edit of the former zoo.cfg would hide the data."""
-        rollback = super().plan_rollback(host, former)
-        refuse_moved_data(HostMember(self.site, host), self.zoo_cfg, reported={})
-        return rollback
-
-    def last_log_lines(self, host: HostFacts) -> Sequence[str]:
-        log = newest_log(host, self.site.zookeeper.log_dir)
-        return host.need(LogEnd(log.path)).lines if log else ()
-
-    def _choose_user(self) -> str:
-        return "user=$(member_user)\n"
-
-    def _prepare(self, change: Change) -> str:
-        """Return the sh text that runs first: choose the unit, save or load the variables, create directories."""
-        zookeeper = self.site.zookeeper
-        text = _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
-        kept = quote(state_path("zookeeper-variables"))
-        if change.is_rollback:
-            return f"{text}inherited=\n{_FORMER_VARIABLES.format(kept=kept)}"
-        text += f"inherited={quote((change.content or b'').decode())}\n"
-        if change.is_revocable and "stop" in change.actions:
-            text += _KEEP_VARIABLES.format(kept=kept)
-        elif change.is_revocable:
-            text += _FORMER_VARIABLES.format(kept=kept)
-        if zookeeper.start_at_boot:
-            text += f"! has_own_unit || unit={UNIT}\n"
-        if starts(change):
-            for directory in (zookeeper.pid_dir, zookeeper.log_dir):
-                text += make_directory(directory, '"$user"') + " || exit 1\n"
-        return text
-
-    def _command(self, action: str) -> str:
-        """Return the sh command that starts or stops the member: by its unit if any, else by zkServer.sh."""
-        if action == "start":
-            unit, by_unit = "$unit", "restart_unit"
-            by_script = f'inheriting "$user" env LC_ALL={quote(self.locale)} {shlex.join(self.start)}'
-        else:
-            unit, by_unit = "$running", 'systemctl stop "$running"'
-            by_script = f'ZOOPIDFILE="$pids" {shlex.join(self.stop)}'
-        return f'if [ -n "{unit}" ]; then {by_unit}; else {by_script} ${{config:+"$config"}}; fi'
-
-    def script(self, change: Change) -> str:
-        if not starts(change):
-            return super().script(change)
-        return _START_UNIT + super().script(change) + note_files(self.site)
+    def _describe_ignored_settings(self, host: HostParameters, member: RunningMember | None) -> list[str]:
+        """Ask the member for `conf`, and return a text for each declared setting that it reports with another value."""
+        declared = self.site.declared(host, "zookeeper")
+        if not declared or member is None:
+            return []
+        reported = member.settings(self.site, host)
+        if reported is None:
+            return []
+        differences = reported.differences.items()
+        return [f"{key}={value}, expected {desired}" for key, (value, desired) in differences if key in declared]

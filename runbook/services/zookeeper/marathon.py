@@ -20,8 +20,8 @@ from runbook.remote.modes import Mode
 from runbook.services.marathon.apps.deployments import ELECTION, follow
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.daemon.checks import MarathonFramework
 from runbook.services.marathon.definitions import App
+from runbook.services.marathon.instances.checks import MarathonFramework
 from runbook.site import Site
 from runbook.steps import api
 

@@ -16,7 +16,7 @@ from rehearsal_support.recordings import LATER_VERDICTS
 from runbook.services.common.logs import find_milestones
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import members_of
+from runbook.services.marathon.instances.checks import members_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.flags import flag_value
 from runbook.services.mesos.log_lines import ELECTION

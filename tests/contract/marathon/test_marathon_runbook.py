@@ -17,7 +17,7 @@ from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, Re
 from runbook.services.marathon.apps import deployments
 from runbook.services.marathon.apps.deployments import Progress, follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import StoredState
+from runbook.services.marathon.instances.checks import StoredState
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.mesos.client import MesosMaster
 from runbook.site import Site

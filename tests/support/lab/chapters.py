@@ -25,7 +25,7 @@ from runbook.remote.gates.consent import Consent
 from runbook.rollout.approvals.plan_limit import limit_of
 from runbook.rollout.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.checks import Instances, MarathonFramework
+from runbook.services.marathon.instances.checks import Instances, MarathonFramework
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import GATES, Site

@@ -28,6 +28,7 @@ import pytest
 import runbook
 from runbook._util.hashing import sha256
 from runbook.chapter import Chapter
+from runbook.cluster.judged_step import JudgedStep
 from runbook.facts import Fact
 from runbook.facts.containers import ContainerDetails
 from runbook.facts.host import FactBatch
@@ -85,13 +86,12 @@ from runbook.services.common.drills import DrillNote, RememberedDrill
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
-from runbook.services.guarding.step import JudgedStep
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.drill_kills import note_kill
 from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.daemon import restore_guard
-from runbook.services.marathon.daemon import steps as marathon_steps
+from runbook.services.marathon.instances import restore_guard
+from runbook.services.marathon.instances import steps as marathon_steps
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.flags import ListFlag, flag_source
 from runbook.services.mesos.master import steps as master_steps
@@ -655,7 +655,7 @@ def kinds(base: type = Step) -> set[Any]:
 HOSTS_RUN = (
     r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|switch|registry|web)\.)"
     r"(?!self\.(?:_client|dispatcher)\.|run\.|_Rollout\(|super\(\)\.)"
-    r"(?!(?:FleetAttempt|Invocation\.of|RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked|_recorded)?"
+    r"(?!(?:FleetAttempt|Invocation\.of|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked|_recorded)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 

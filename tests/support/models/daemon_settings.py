@@ -8,7 +8,7 @@ from runbook.services.common.daemon.flag_source import Edit, FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import unless_refused
 from runbook.services.common.daemon.writing import edits_for
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import configuration
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.master import steps as master_steps

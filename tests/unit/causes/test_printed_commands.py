@@ -23,19 +23,19 @@ from runbook.facts.system import HostPlatform
 from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.rules import starting
-from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
+from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.common.rules.guarded import refused_apply, refused_start
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.docker.rules.network import CHAINS_GONE
 from runbook.services.docker.rules.published import blocked
 from runbook.services.marathon import task_failures
-from runbook.services.marathon.daemon import restore_guard
-from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.marathon.instances import restore_guard
+from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.master.guards import MasterGuard
-from runbook.services.mesos.rules.daemons import MasterDaemon
+from runbook.services.mesos.rules.daemons import MasterOnHost
 from runbook.services.mesos.steps import UpgradeOrder
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.daemons import install_mesos
@@ -138,13 +138,13 @@ def test_marathon_starts_only_on_a_whole_state(
     monkeypatch.setattr(
         restore_guard, "session_of", lambda _: nullcontext(SimpleNamespace(exists=lambda _: is_restoring))
     )
-    finding = judged_by_guard(MarathonDaemon, host, monkeypatch)
+    finding = judged_by_guard(MarathonOnHost, host, monkeypatch)
     assert (" start " in finding.command, restore_guard.HINT in finding.hint) == (not is_restoring, is_restoring)
 
 
 def test_a_master_with_another_quorum_is_left_to_its_chapter(monkeypatch: pytest.MonkeyPatch) -> None:
     host = install_mesos(ModelHost(), "mesos-master", {"quorum": "1", "work_dir": "/w"}).mkdir("/w/replicated_log")
-    finding = judged_by_guard(MasterDaemon, host, monkeypatch)
+    finding = judged_by_guard(MasterOnHost, host, monkeypatch)
     assert "quorum" in finding.hint
     assert finding.command == "runbook plan SITE --chapters 2 --hosts node1"
 
@@ -152,10 +152,10 @@ def test_a_master_with_another_quorum_is_left_to_its_chapter(monkeypatch: pytest
 @pytest.mark.parametrize(
     ("kind", "host", "reason"),
     [
-        (MarathonDaemon, contained("marathon", "old", "new"), "several containers match: old, new"),
-        (MasterDaemon, contained("mesos-master", "box"), "in a container"),
-        (ZooKeeperDaemon, contained("zookeeper", "box"), "in a container"),
-        (MarathonDaemon, ModelHost().unit("marathon", load="masked"), "not known to be safe: silence"),
+        (MarathonOnHost, contained("marathon", "old", "new"), "several containers match: old, new"),
+        (MasterOnHost, contained("mesos-master", "box"), "in a container"),
+        (ZooKeeperOnHost, contained("zookeeper", "box"), "in a container"),
+        (MarathonOnHost, ModelHost().unit("marathon", load="masked"), "not known to be safe: silence"),
     ],
 )
 def test_no_start_is_printed_that_cannot_be_checked(kind: type[HostDaemon], host: ModelHost, reason: str) -> None:
@@ -172,7 +172,7 @@ APPLY = Finding("node1", "a cause", "", "a hint", command="runbook apply SITE --
 
 def test_each_chapter_of_a_daemon_judges_the_applies_of_findings() -> None:
     assert sorted(chapter_guards()) == ["1", "2", "3", "4", "5"]
-    assert DockerDaemon.chapter == DockerHosts.number
+    assert DockerOnHost.chapter == DockerHosts.number
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ def test_an_apply_is_not_withheld_for_what_it_repairs(
     monkeypatch.setattr(UpgradeOrder, "_check_start", lambda *_: CheckOutcome(True, ""))
     monkeypatch.setattr(MasterGuard, "_check_can_spare", lambda *_: spared)
     with ModelCluster(SITE, {"node1": host}, derived=(refused_apply,), patience=None) as cluster:
-        finding = MasterDaemon.unless_refused(cluster, APPLY, "node1", is_alone)
+        finding = MasterOnHost.unless_refused(cluster, APPLY, "node1", is_alone)
     if is_offered:
         assert finding == APPLY
     else:
@@ -203,7 +203,7 @@ def test_an_apply_is_not_withheld_for_what_it_repairs(
     ("host", "reason"), [(contained("mesos-master", "box"), "in a container"), (ModelHost(platform=UPSTART), "by hand")]
 )
 def test_no_apply_is_offered_for_a_daemon_that_no_chapter_changes(host: ModelHost, reason: str) -> None:
-    finding = MasterDaemon.unless_refused(ModelCluster(SITE, {"node1": host}), APPLY, "node1", True)
+    finding = MasterOnHost.unless_refused(ModelCluster(SITE, {"node1": host}), APPLY, "node1", True)
     assert (finding.command, reason in finding.hint) == ("", True)
 
 

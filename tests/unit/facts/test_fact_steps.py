@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from runbook.cluster.judged_step import JudgedStep
 from runbook.errors import ApplyFailed
 from runbook.facts import Unknown
 from runbook.facts.files import FileText
@@ -16,7 +17,6 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import ProbedState, host_of
 from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode, Status
-from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Service
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.given_facts import printing

@@ -18,7 +18,7 @@ from runbook.cli import main
 from runbook.errors import EndpointUnreachable
 from runbook.findings import Severity
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.daemon import checks
+from runbook.services.marathon.instances import checks
 from runbook.services.mesos import questions
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterRecord, MasterView

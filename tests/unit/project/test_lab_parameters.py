@@ -14,7 +14,7 @@ from rehearsal.doubles.marathon.flags import SWITCHES, VALUES
 from rehearsal.images import Archive
 from rehearsal.rpms import Package
 from runbook.cli import main
-from runbook.services.marathon.daemon.steps import flag_source
+from runbook.services.marathon.instances.steps import flag_source
 from runbook.site import Site
 
 

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from runbook.cluster.judged_step import JudgedStep
 from runbook.errors import StepFailed
 from runbook.remote.engine.change import Change
+from runbook.remote.engine.guarding import rules_of
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.docker.checks import MarathonTasks
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.workload import REMEMBER
-from runbook.services.guarding import daemons
-from runbook.services.guarding.step import JudgedStep
 from runbook.site import Role, Site
 from runbook.steps import Command, File, Package, Service
 from tests.support.hosts.local import PRESENT, LocalHost
@@ -28,13 +28,13 @@ PENDING = frozenset({"/etc/limits"})
 
 @pytest.fixture
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
-    monkeypatch.setattr(daemons, "daemon_states", lambda hosts: {"node1": DaemonState(pid=1)})
+    monkeypatch.setattr("runbook.services.docker.daemon.daemon_states", lambda hosts: {"node1": DaemonState(pid=1)})
     monkeypatch.setattr(MarathonTasks, "ask", lambda site: MarathonTasks())
     return site_in(tmp_path)
 
 
 def guarded(site: Site, role: Role, step: Step) -> Step:
-    return daemons.rules_of(Hosts(site, site.hosts), role).guarded(site.hosts[0], step)
+    return rules_of(Hosts(site, site.hosts), role).guarded(site.hosts[0], step)
 
 
 def docker_host() -> ModelHost:

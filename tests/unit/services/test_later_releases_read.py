@@ -19,7 +19,7 @@ from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.running import running_differences
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.daemon import checks, steps
+from runbook.services.marathon.instances import checks, steps
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import SlaveDrain, SlaveRecord
 from runbook.services.mesos.slave import forecast

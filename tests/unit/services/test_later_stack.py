@@ -16,10 +16,10 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.definitions import differences, dropped_fields, without_fields
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER
-from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
 from tests.support.hosts.local import PRESENT
 from tests.support.models.daemons import install_mesos, start
@@ -40,8 +40,9 @@ def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pyt
     state = start(host, MASTER).state()
     monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, host.facts())})
     later = site(more="mesos: {version: 1.11.0-1.el7}")
-    monkeypatch.setattr(MesosMasters, "members", Hosts(later, ()))
-    (step,) = MesosMasters(later)._bind_host_flags(lambda _, flags: [ForeignFlags(flags.source)])(later.hosts[0])
+    (step,) = MasterDaemon(Hosts(later, ()))._bind_host_flags(lambda _, flags: [ForeignFlags(flags.source)])(
+        later.hosts[0]
+    )
     assert step.plan(state) is None
 
 

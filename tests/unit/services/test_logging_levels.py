@@ -15,7 +15,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common import logs
-from runbook.services.marathon.daemon import stalls
+from runbook.services.marathon.instances import stalls
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import MASTER, SLAVE, directories
 from runbook.services.mesos.log_lines import DESTROYED

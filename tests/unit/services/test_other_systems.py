@@ -23,7 +23,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.services.common.daemon.steps import BlockUnitStart
 from runbook.services.common.systems import require_systemd
 from runbook.services.common.versions import version_numbers, without_distribution
-from runbook.services.marathon.daemon.stalls import EVENTS, is_stalled
+from runbook.services.marathon.instances.stalls import EVENTS, is_stalled
 from runbook.services.overview.rules.versions import packages
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.order import UpgradeOrder

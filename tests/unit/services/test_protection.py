@@ -27,8 +27,8 @@ from runbook.operations.cluster_check import access
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.protection import AsksForCredentials, Protection, UrlVariables, url_file
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon import steps as marathon_steps
-from runbook.services.marathon.daemon.checks import Instances, other_settings
+from runbook.services.marathon.instances import steps as marathon_steps
+from runbook.services.marathon.instances.checks import Instances, other_settings
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import flag_differences

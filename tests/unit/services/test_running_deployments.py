@@ -8,7 +8,7 @@ import pytest
 
 from runbook.remote.engine.change import Change
 from runbook.services.common.deployments import CLAIM, none_runs
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.master.guards import MasterGuard
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.steps import Service

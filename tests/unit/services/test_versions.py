@@ -6,13 +6,13 @@ import os
 import tarfile
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from docs import versions as documentation
+from runbook.cluster.judged_step import JudgedStep
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.facts import FactAnswer, Found, Unknown
 from runbook.facts.containers import RunningContainers
@@ -28,13 +28,13 @@ from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
+from runbook.remote.gates.approval import UPGRADE
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker import steps as docker
-from runbook.services.guarding.step import JudgedStep
-from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.daemon import steps as marathon
-from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.daemon import MarathonDaemon
+from runbook.services.marathon.instances import steps as marathon
+from runbook.services.marathon.instances.checks import Instances
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps
@@ -45,7 +45,7 @@ from runbook.services.versions import review
 from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, pending, review_route, upgrades_daemons
 from runbook.services.versions.review import VersionSurvey
-from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
+from runbook.services.versions.routes import Hop, lost_storage, registry_notes, route
 from runbook.services.versions.steps import keep_setup
 from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
 from runbook.services.zookeeper.checks import Ensemble
@@ -555,9 +555,8 @@ def test_the_leader_of_marathon_is_upgraded_last(
 ) -> None:
     cluster(OLD, *[others] * 3)
     monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1"))
-    chapter = MarathonChapter(site(marathon="1.1.7-1"), Mode.APPLY)
-    monkeypatch.setattr(chapter, "hosts", partial(Hosts.of, chapter.site))
-    preconditions = chapter._build_package_step(site().hosts[0]).preconditions(name, Change("", gate=UPGRADE))
+    daemon = MarathonDaemon(Hosts.of(site(marathon="1.1.7-1"), "marathon", mode=Mode.APPLY))
+    preconditions = daemon._build_package_step(site().hosts[0]).preconditions(name, Change("", gate=UPGRADE))
     assert [precondition.probe().holds for precondition in preconditions] == [True, allowed]
 
 

@@ -12,7 +12,7 @@ from runbook.errors import ParameterError
 from runbook.operations.collect.sources import variables
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.client import master_url, slave_url
 from runbook.services.mesos.configuration import desired_master, desired_slave
 from runbook.services.mesos.flags import master_flags, running_slave_flags

@@ -22,7 +22,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.protection import url_file
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.configuration import desired_master, desired_slave
 from runbook.services.overview.host_report import has_loopback_as_found
 from runbook.services.registry import trust

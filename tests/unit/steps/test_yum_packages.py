@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from runbook.cluster.judged_step import JudgedStep
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.containers import RunningContainers
@@ -18,7 +19,6 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import state_on
 from runbook.remote.engine.step import ANYTHING
 from runbook.services.docker.steps import DockerPackage
-from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Package
 from tests.support.models.host import ModelHost
 

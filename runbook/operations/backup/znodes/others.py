@@ -35,7 +35,7 @@ from runbook.operations.backup.znodes.tree import (
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
 from runbook.services.common.zookeeper_session import digests_of, session_of
-from runbook.services.marathon.daemon.restore_guard import UNFINISHED
+from runbook.services.marathon.instances.restore_guard import UNFINISHED
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter
 

@@ -45,7 +45,7 @@ from runbook.services.common.daemon.containers import daemon_containers, own_pro
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.daemon.restore_guard import (
+from runbook.services.marathon.instances.restore_guard import (
     DROP_IN,
     UNFINISHED,
     AllowStartAfterRestore,

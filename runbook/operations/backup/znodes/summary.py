@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from runbook._util.wording import plural
 from runbook.operations.backup.znodes.tree import SavedZnode
-from runbook.services.marathon.daemon.restore_guard import UNFINISHED
+from runbook.services.marathon.instances.restore_guard import UNFINISHED
 
 _UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _WORKLOAD_ZNODE = re.compile(r"/state/(app:|tasks?:|(apps|pods|instance)/[^/]+/)")

@@ -11,7 +11,7 @@ slave and Marathon share those of this package, and differ only in their `flag_s
 3. Cost: `costs.add_cost_gates` adds the gates of those changes, and `costs.refuse_identity_changes` only refuses.
    The daemon has its rows in `costs.COSTS`.
 4. Write: the steps of the daemon's `writing`. Its `settings_to_write` are judged before a file changes.
-5. Restart: `plan_on` of `steps.ConfiguredDaemon`, `zookeeper.daemon.ManagedMember` or `docker.steps.DockerService`. It
+5. Restart: `plan_on` of `steps.ConfiguredDaemon`, `ManagedMember` (ZooKeeper) or `DockerService`. It
    costs the daemon's `restart.settings_to_activate`, whoever wrote them. `add_restart_gates` or `guarded` in that
    module adds the other gates. For flags, `restart.find_restart_reasons` decides whether there is a restart.
 6. Check: `Hosts.rolling` changes no further host until the service's `is_back` holds (Docker: `recovered`).

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
+from runbook.cluster.daemon import BY_HAND
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.contained import STARTS_CONTAINER, contained_processes, may_have_containers
@@ -39,7 +40,6 @@ _IMAGES: Mapping[Role, str] = {
 }
 """Matches the name of each daemon's image or container."""
 
-BY_HAND = "change it with the tool that runs the container, one host at a time"
 _LEAVE_OUT = f"{BY_HAND}; give the host `read_only: true`, or leave this daemon out with --chapters or --hosts"
 
 _UNITS, _JOBS, _RC_LOCAL = FileTree("/etc/systemd/system"), FileTree("/etc/init"), FileText("/etc/rc.local")

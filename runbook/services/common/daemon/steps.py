@@ -11,8 +11,9 @@ paths that earlier steps of this run will change. A *gate* is an approval that a
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Self
 
 from runbook._util.wording import plural
 from runbook.facts import HostFacts
@@ -254,6 +255,12 @@ class ConfiguredDaemon(PackagedDaemon):
             for edit in self.edits
             if edit.name in self.declared or cost_of(self.flags.role, edit.name) is Cost.TASKS
         )
+
+    def watching(self, paths: Collection[str]) -> Self:
+        """Return a copy to which the flags in these files are not foreign."""
+        files = sorted(path for path in paths if path.rpartition("/")[0] == self.flags.directory)
+        names = {path.rpartition("/")[2].removeprefix("?") for path in files}
+        return replace(self, allowed=self.allowed | names, watched=tuple(files))
 
     @property
     def _accepted_names(self) -> frozenset[str]:

@@ -14,6 +14,7 @@ from typing import ClassVar, TypeVar
 
 from runbook.causes import Area, ClusterReading, KnownCause
 from runbook.causes.rule import Rule
+from runbook.cluster.daemon import BY_HAND
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.daemons import DAEMON_PROCESSES, ProcessSearch
@@ -27,7 +28,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.guarding import daemon_support, unchangeable
 from runbook.secrets import mask
-from runbook.services.common.daemon.containers import BY_HAND, DaemonContainer, daemon_containers
+from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.rules.guarded import refused_apply, refused_start, without_apply
 from runbook.site import Role, Site
 from runbook.steps.services import Guard
@@ -327,7 +328,7 @@ class HostDaemon:
         return replace(finding, hint=hint, command="", command_host="")
 
 
-class DockerDaemon(HostDaemon):
+class DockerOnHost(HostDaemon):
     """Docker's daemon."""
 
     role, area, name, chapter = "docker", Area.DOCKER, "docker", "5"

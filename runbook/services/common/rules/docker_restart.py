@@ -10,7 +10,7 @@ from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.system import Clock
 from runbook.findings import Finding
-from runbook.services.common.rules.daemon import DockerDaemon
+from runbook.services.common.rules.daemon import DockerOnHost
 
 NEAR = 60.0
 """Seconds around the start of Docker. A daemon that stops kills containers before it; after a crash, the next does."""
@@ -19,7 +19,7 @@ NEAR = 60.0
 def with_restart(cluster: ClusterReading, host: HostFacts, finding: Finding, ended: str) -> Finding:
     """Return `finding`; if Docker started within `NEAR` s of `ended` (ISO time), a copy that blames its restart."""
     try:
-        process = DockerDaemon(cluster, host).process
+        process = DockerOnHost(cluster, host).process
         clock = host.need(Clock())
     except RunbookError:
         return finding

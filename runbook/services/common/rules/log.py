@@ -1,6 +1,6 @@
 """Find known causes in the log of a daemon; if there are none, report the last error before it exited.
 
-LOG = log_rule(SlaveDaemon, CAUSES, works=lambda slave: slave.host.name in registered(slave.cluster))
+LOG = log_rule(SlaveOnHost, CAUSES, works=lambda slave: slave.host.name in registered(slave.cluster))
 """
 
 from __future__ import annotations

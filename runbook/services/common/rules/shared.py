@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from runbook.causes.rule import ChapterGuard, Rule
 from runbook.services.common.rules import limits, network, ports, starting
-from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
+from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 
 
 def rules_of(kind: type[HostDaemon]) -> tuple[Rule, ...]:
@@ -19,6 +19,6 @@ def guards_of(*kinds: type[HostDaemon]) -> dict[str, ChapterGuard]:
     return {kind.chapter: kind.unless_refused for kind in kinds}
 
 
-RULES = rules_of(DockerDaemon)
+RULES = rules_of(DockerOnHost)
 """Those of the other daemons are in their own packages, with the guards of their starts."""
-GUARDS = guards_of(DockerDaemon)
+GUARDS = guards_of(DockerOnHost)

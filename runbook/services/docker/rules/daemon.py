@@ -14,7 +14,7 @@ from runbook.facts.files import PathStatus, text_of
 from runbook.facts.processes import Processes
 from runbook.findings import Finding
 from runbook.services.common.precautions import RESTART_HARM
-from runbook.services.common.rules.daemon import DockerDaemon
+from runbook.services.common.rules.daemon import DockerOnHost
 from runbook.services.common.rules.limits import SUSPENDED
 from runbook.services.common.rules.log import JUST_STARTED, log_command, log_rule
 from runbook.services.common.versions import version_numbers
@@ -64,7 +64,7 @@ WILL_NOT_START = replace(
 def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find a suspended containerd, and a running Docker that does not answer `docker info` or `docker ps`."""
     host.load([DockerInfo(), RunningContainers(), Processes(), PathStatus(SOCKET)])
-    daemon = DockerDaemon(cluster, host)
+    daemon = DockerOnHost(cluster, host)
     if daemon.process is None:
         return
     table = host.need(Processes())
@@ -86,7 +86,7 @@ def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         yield replace(SILENT.finding(host.name, evidence), command=log_command(daemon))
 
 
-def _has_usual_socket(daemon: DockerDaemon) -> bool:
+def _has_usual_socket(daemon: DockerOnHost) -> bool:
     """Return whether Docker should listen at /run/docker.sock: no `hosts` are set, or they include it or `fd://`."""
     options = daemon_options(daemon.process.arguments if daemon.process else ())
     places = [value for name, value in options if name == "--host"] + list(daemon_json(daemon.host).get("hosts", ()))
@@ -113,7 +113,7 @@ def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     error = syntax_error(host)
     if not error:
         return
-    text, daemon = text_of(host, SETTINGS) or "", DockerDaemon(cluster, host)
+    text, daemon = text_of(host, SETTINGS) or "", DockerOnHost(cluster, host)
     if daemon.process is not None and daemon.age >= JUST_STARTED:
         if text.strip() or version_numbers(host.need(DockerInfo()).version) < _READS_EMPTY:
             yield WILL_NOT_START.finding(host.name, error)
@@ -126,10 +126,10 @@ def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     yield daemon.then_start(replace(finding, hint=hint), f"mv --backup=numbered {SETTINGS} {SETTINGS}.invalid")
 
 
-def _is_log_irrelevant(daemon: DockerDaemon) -> bool:
+def _is_log_irrelevant(daemon: DockerOnHost) -> bool:
     """Return whether Docker answers or hangs. In both cases its log has only old lines, which explain nothing."""
     answer = daemon.host[DockerInfo()]
     return isinstance(answer, Found) or (isinstance(answer, Unknown) and answer.has_hung and daemon.age >= JUST_STARTED)
 
 
-LOG = log_rule(DockerDaemon, OF_DAEMON, works=_is_log_irrelevant, skips=lambda daemon: bool(syntax_error(daemon.host)))
+LOG = log_rule(DockerOnHost, OF_DAEMON, works=_is_log_irrelevant, skips=lambda daemon: bool(syntax_error(daemon.host)))

@@ -7,7 +7,7 @@ from typing import ClassVar
 from runbook.causes import Area, KnownCause
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import guards_of, rules_of
-from runbook.services.marathon.daemon import restore_guard, steps
+from runbook.services.marathon.instances import restore_guard, steps
 from runbook.steps.services import Guard
 
 RESTORING = KnownCause(
@@ -21,7 +21,7 @@ RESTORING = KnownCause(
 )
 
 
-class MarathonDaemon(HostDaemon):
+class MarathonOnHost(HostDaemon):
     """An instance of Marathon."""
 
     role, area, name, chapter = "marathon", Area.MARATHON, "marathon", "4"
@@ -41,5 +41,5 @@ class MarathonDaemon(HostDaemon):
         return steps.service(self.site, self.site.host(self.host.name), self.cluster.hosts).guard
 
 
-RULES = rules_of(MarathonDaemon)
-GUARDS = guards_of(MarathonDaemon)
+RULES = rules_of(MarathonOnHost)
+GUARDS = guards_of(MarathonOnHost)

@@ -18,15 +18,15 @@ from runbook.services.common.daemon.spellings import why_peers_miss
 from runbook.services.common.rules.log import log_rule, recent_lines
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon.framework import FrameworkStanding
-from runbook.services.marathon.daemon.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
-from runbook.services.marathon.daemon.stalls import has_stalled
-from runbook.services.marathon.daemon.steps import flag_source
+from runbook.services.marathon.instances.framework import FrameworkStanding
+from runbook.services.marathon.instances.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
+from runbook.services.marathon.instances.stalls import has_stalled
+from runbook.services.marathon.instances.steps import flag_source
 from runbook.services.marathon.questions import instance_views, joined
-from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.log_causes import ANSWERS_LOST, LOG, STATUS, apply
 from runbook.services.mesos.questions import leader_state, leading
-from runbook.services.mesos.rules.daemons import MasterDaemon
+from runbook.services.mesos.rules.daemons import MasterOnHost
 from runbook.services.mesos.rules.logs import naming_flag_files
 from runbook.services.mesos.rules.settings import FOREIGN_IP, OTHER_ZNODE, foreign_ip, other_znode, setting, unless_kept
 
@@ -127,16 +127,16 @@ def framework(cluster: ClusterReading) -> Iterator[Finding]:
     hosts = [*leaders(cluster), *(host.name for host in cluster.site.having("mesos_master"))]
     yield DISCONNECTED.finding("", evidence, involves=hosts, host=hosts[0], program="marathon")
     with suppress(RunbookError):  # the master's log only adds to that
-        master = MasterDaemon(cluster, cluster.host(leading(cluster)[0]))
+        master = MasterOnHost(cluster, cluster.host(leading(cluster)[0]))
         for cause, line in logged(recent_lines(master)[-200:], [ANSWERS_LOST]):
             yield cause.finding("", line, involves=hosts, host=master.host.name, program=master.program)
 
 
-def _is_serving(instance: MarathonDaemon) -> bool:
+def _is_serving(instance: MarathonOnHost) -> bool:
     return any(view.name == instance.host.name and serves(view) for view in instance_views(instance.cluster))
 
 
-RULES = (naming_flag_files(log_rule(MarathonDaemon, OF_MARATHON, works=_is_serving), MarathonDaemon, flag_source),)
+RULES = (naming_flag_files(log_rule(MarathonOnHost, OF_MARATHON, works=_is_serving), MarathonOnHost, flag_source),)
 
 
 @host_rule(Area.MARATHON, "flags", OTHER_ZNODE, FOREIGN_IP, WRONG_NAME)

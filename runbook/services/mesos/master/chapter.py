@@ -2,48 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import replace
-from functools import partial
-
 import pandas as pd
-from IPython.display import display
 
-from runbook._util.concurrency import poll
 from runbook.causes import Area
 from runbook.chapter import section
-from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.step import Step
-from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
-from runbook.services.common.daemon.drift import OwnUnit
-from runbook.services.common.daemon.flag_source import FlagSource
-from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.daemon.reverting import name_leftover
-from runbook.services.common.sections import if_available, selected_for, unavailable
+from runbook.services.common.sections import if_available, selected_for
 from runbook.services.common.systems import with_systemd
 from runbook.services.mesos.chapter import MesosChapter
 from runbook.services.mesos.client import masters_of
-from runbook.services.mesos.configuration import HostSettings
-from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.log_lines import ELECTION
-from runbook.services.mesos.master import steps
-from runbook.services.mesos.master.checks import MasterEnsemble, masters_complete, no_master_ran
-from runbook.services.mesos.master.guards import MasterGuard
+from runbook.services.mesos.master.checks import MasterEnsemble, masters_complete
+from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.mesos.resources import readable
-from runbook.services.mesos.steps import install
 from runbook.services.mesos.tables import metrics_table, resources_table
 from runbook.services.syslog import steps as syslog
-from runbook.services.versions.order import UpgradeOrder
-from runbook.site import HostParameters, Role
 from runbook.views.cells import NO_AMOUNT, Cell, to_cells
 from runbook.views.tables import Table
 
-FAILOVER = 30.0
-"""Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
 _LINES = 4
 """The default number of lines that section `2.2.7 lines` shows."""
 _NO_ROTATION = CheckOutcome.not_applicable("improvements.log_rotation is false")
@@ -57,7 +36,7 @@ class MesosMasters(MesosChapter):
     title = "mesos-master"
     needs = ("mesos_master",)
     parameters = MesosChapter.parameters | {"active_checks"}
-    program = MASTER
+    daemon = MasterDaemon
 
     @section("2.1", "Install with yum")
     def install(self) -> ApplyResult:
@@ -65,7 +44,7 @@ class MesosMasters(MesosChapter):
 
         Another version is an upgrade behind the gate `upgrade`: each master gets the package and restarts as in 2.2.6.
         """
-        return self._install_or_upgrade("mesos_master", lambda: self._roll_masters(upgrade=True))
+        return MasterDaemon(self.members).install()
 
     @section("2.1 versions", "Installed versions")
     def show_versions(self) -> Table:
@@ -79,30 +58,17 @@ class MesosMasters(MesosChapter):
         If masters have already run with another quorum, the change needs the gate `change-quorum`. It fails if Mesos
         does not support it.
         """
-        return self._write_section_flags("2.2.3", "quorum")
+        return MasterDaemon(self.members).write_flags("2.2.3", "quorum")
 
     @section("2.2.4", "IP and hostname of each master")
     def set_addresses(self) -> ApplyResult:
         """Set the ip and hostname of each master."""
-        return self._write_section_flags("2.2.4", "ip and hostname")
+        return MasterDaemon(self.members).write_flags("2.2.4", "ip and hostname")
 
     @section("2.2.5", "Port and directories")
     def set_flags(self) -> ApplyResult:
         """Set the port, the address of ZooKeeper, and the directories of the masters."""
-        return self._write_section_flags("2.2.5", "settings")
-
-    def _write_section_flags(self, number: str, name: str) -> ApplyResult:
-        """Plan or write the flags of the section `number` on each master. No master is restarted."""
-        settings = partial(steps.master_settings, self.site, names=steps.SECTIONS[number])
-        return self.members.apply(self._bind_host_flags(settings), name=name, read_by=self._build_daemon_steps)
-
-    def _build_daemon_steps(self, host: HostParameters) -> list[Step]:
-        return [steps.master_service(self.site, host=host)]
-
-    def _bind_host_flags(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
-        """Return a function that gives the steps of `settings` for a host and its current flags."""
-        slave: dict[Role, FlagSource] = {"mesos_slave": flag_source(SLAVE, self.site)}
-        return steps_by_host(flag_source(MASTER, self.site), self.members, settings, slave)
+        return MasterDaemon(self.members).write_flags("2.2.5", "settings")
 
     @section("2.2.6", "Start, one master at a time")
     def start(self) -> ApplyResult:
@@ -113,56 +79,7 @@ class MesosMasters(MesosChapter):
         before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
         Raises ApplyFailed or CheckFailed with the cause from the logs.
         """
-        return self._roll_masters()
-
-    def _roll_masters(self, upgrade: bool = False) -> ApplyResult:
-        """Start or restart the masters one at a time, the leader last; with `upgrade`, install the package first."""
-        start_steps = partial(self._build_start_steps, leaderless=self._stays_leaderless(), upgrade=upgrade)
-        return self.members.rolling(
-            self._bind_host_flags(start_steps),
-            order=self._order_leader_last,
-            until=self._has_replica_online,
-            name="service mesos-master start",
-            never_ran=partial(no_master_ran, self.members),
-        )
-
-    def _stays_leaderless(self) -> bool:
-        """Return whether it is certain that no master leads. Mode apply first waits `FAILOVER` s for an election.
-
-        If the masters cannot be asked, display the error and return False.
-        """
-        try:
-            ensemble = poll(
-                lambda: MasterEnsemble.ask(self.site, self.members),
-                until=lambda ensemble: not ensemble.may_be_electing,
-                seconds=FAILOVER if self.mode is Mode.APPLY else 0.0,
-            )
-            return ensemble.leaderless
-        except RunbookError as error:
-            display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
-            return False
-
-    def _order_leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        """Return the hosts in the order of `MasterEnsemble.order`: the standbys come before the leader."""
-        return MasterEnsemble.ask(self.site, self.members).order(hosts)
-
-    def _has_replica_online(self, host: HostParameters) -> CheckOutcome:
-        return MasterEnsemble.ask(self.site).is_back(host.name)
-
-    def _build_start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
-        """Return the steps that start a master; in an upgrade or a plan, also those of its package and settings."""
-        site = self.site.on(host)
-        includes_setup = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
-        installation: list[Step] = []
-        if upgrade:
-            installation.append(OwnUnit(flags.source))
-        if includes_setup:
-            can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
-            installation += install(site, UpgradeOrder(site, "mesos_master", self.members, can_spare))
-        start = steps.master_start(
-            site, host, flags, hosts=self.members, leaderless=leaderless, configures=includes_setup
-        )
-        return (*installation, *start)
+        return MasterDaemon(self.members).start()
 
     @section("2.2.7 files", "Log files")
     def show_log_files(self) -> Table:

@@ -14,7 +14,7 @@ from runbook.services.mesos.slave.steps import slave_service
 from runbook.steps.services import Guard
 
 
-class MasterDaemon(HostDaemon):
+class MasterOnHost(HostDaemon):
     """A Mesos master."""
 
     role, area, name, chapter = "mesos_master", Area.MASTERS, "mesos-master", "2"
@@ -41,7 +41,7 @@ class MasterDaemon(HostDaemon):
             )
 
 
-class SlaveDaemon(HostDaemon):
+class SlaveOnHost(HostDaemon):
     """A Mesos slave."""
 
     role, area, name, chapter = "mesos_slave", Area.SLAVES, "mesos-slave", "3"
@@ -73,5 +73,5 @@ class SlaveDaemon(HostDaemon):
             raise StepFailed("the slave was drained: start it with the operation return_slaves")
 
 
-RULES = (*rules_of(MasterDaemon), *rules_of(SlaveDaemon))
-GUARDS = guards_of(MasterDaemon, SlaveDaemon)
+RULES = (*rules_of(MasterOnHost), *rules_of(SlaveOnHost))
+GUARDS = guards_of(MasterOnHost, SlaveOnHost)

@@ -20,7 +20,7 @@ from runbook.services.mesos.election import MasterView
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.log_causes import OF_MASTERS, OF_SLAVES
 from runbook.services.mesos.questions import leading, master_views
-from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mesos.rules.slaves import registrations
 from runbook.site import Site
 
@@ -59,12 +59,12 @@ def _add_flag_origin(daemon: HostDaemon, flags: Flags, finding: Finding, name: s
     return daemon.then_start(replace(finding, hint=hint), f"mv --backup=numbered {shlex.quote(flag.path)} /root/")
 
 
-def _is_master_working(master: MasterDaemon) -> bool:
+def _is_master_working(master: MasterOnHost) -> bool:
     view = master_views(master.cluster)[master.host.name]
     return isinstance(view, MasterView) and bool(view.leader) and bool(leading(master.cluster))
 
 
-def _is_slave_working(slave: SlaveDaemon) -> bool:
+def _is_slave_working(slave: SlaveOnHost) -> bool:
     """Return whether the leader lists the slave as connected; also True if no leader can be asked."""
     try:
         registration = registrations(slave.cluster)[slave.host.name]
@@ -74,11 +74,11 @@ def _is_slave_working(slave: SlaveDaemon) -> bool:
 
 
 MASTER_LOG = naming_flag_files(
-    log_rule(MasterDaemon, OF_MASTERS, works=_is_master_working), MasterDaemon, lambda site: flag_source(MASTER, site)
+    log_rule(MasterOnHost, OF_MASTERS, works=_is_master_working), MasterOnHost, lambda site: flag_source(MASTER, site)
 )
 SLAVE_LOG = naming_flag_files(
-    log_rule(SlaveDaemon, OF_SLAVES, works=_is_slave_working, skips=lambda slave: slave.is_drained),
-    SlaveDaemon,
+    log_rule(SlaveOnHost, OF_SLAVES, works=_is_slave_working, skips=lambda slave: slave.is_drained),
+    SlaveOnHost,
     lambda site: flag_source(SLAVE, site),
 )
 RULES = (MASTER_LOG, SLAVE_LOG)

@@ -2,7 +2,7 @@
 
 Each method with `@section` is one cell of the chapter's notebook. A section changes hosts only in mode `apply`; in
 `plan` and `verify` it reports what differs. `start` is the section that writes flags and restarts slaves, through
-`rolling.roll_out`.
+`SlaveDaemon.start`.
 
 A *forecast* predicts what a slave will do with its new settings. A *reset* deletes a slave's stored registration, so
 that it loses its tasks and gets a new id. A *gate* is an approval that the operator must give.
@@ -30,8 +30,9 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.log_lines import REGISTRATION
-from runbook.services.mesos.slave import checks, effect, forecast, offers, rolling
+from runbook.services.mesos.slave import checks, effect, forecast, offers
 from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.daemon import SlaveDaemon
 from runbook.services.mesos.slave.reset import EndLeftoverTasks
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters
@@ -46,7 +47,7 @@ class MesosSlaves(MesosChapter):
     areas = (Area.HOST, Area.ZOOKEEPER, Area.MASTERS, Area.SLAVES)
     title = "mesos-slave"
     needs = ("mesos_slave",)
-    program = SLAVE
+    daemon = SlaveDaemon
     _foreseen: Mapping[str, effect.Forecast] | None = None
 
     @section("3.1", "Install")
@@ -56,7 +57,7 @@ class MesosSlaves(MesosChapter):
         Another version is an upgrade behind the gate `upgrade`: once all masters run it, each slave gets the package
         and restarts as in 3.2.
         """
-        return self._install_or_upgrade("mesos_slave", lambda: rolling.roll_out(self.site, self.members, upgrade=True))
+        return SlaveDaemon(self.members).install()
 
     @section("3.1 versions", "Installed versions")
     def show_versions(self) -> Table:
@@ -77,7 +78,7 @@ class MesosSlaves(MesosChapter):
         tasks that will be lost, before anything on the host is changed. The next host follows when the slave is
         registered and its tasks still run. Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        return rolling.roll_out(self.site, self.members, recent=self._take_recent_forecasts())
+        return SlaveDaemon(self.members, self._take_recent_forecasts()).start()
 
     def _take_recent_forecasts(self) -> Mapping[str, effect.Forecast] | None:
         """Return the forecasts that `show_forecast` stored, and clear them so that they are used at most once.

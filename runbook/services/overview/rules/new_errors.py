@@ -29,17 +29,17 @@ from runbook.facts.system import Clock, Platform
 from runbook.findings import Finding, Severity
 from runbook.secrets import mask
 from runbook.services.common.logs import output_of
-from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
+from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 from runbook.services.common.rules.log import LINES, container_lines, log_command
-from runbook.services.marathon.rules.daemon import MarathonDaemon
-from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.marathon.rules.daemon import MarathonOnHost
+from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mysql.rules.clients import server_state
 from runbook.services.mysql.rules.server import containers
 from runbook.services.mysql.steps import data_host
 from runbook.services.registry.checks import MISSING_IMAGE
 from runbook.services.zookeeper.member import entries, newest_first
 from runbook.services.zookeeper.report import START_LINE, newest_logs, since_last_start
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.services.zookeeper.rules.log import member_log_command
 from runbook.site.mysql_definition import DATA
 
@@ -108,7 +108,7 @@ def _read_daemon(kind: type[HostDaemon], cluster: ClusterReading, host: HostFact
     daemon = kind(cluster, host)
     if daemon.process is None:  # other rules tell why
         return None
-    if isinstance(daemon, ZooKeeperDaemon):
+    if isinstance(daemon, ZooKeeperOnHost):
         return ServerLog(daemon.program, _search_member(daemon), member_log_command(daemon))
     return ServerLog(daemon.program, _search_output(daemon), log_command(daemon))
 
@@ -151,7 +151,7 @@ def _search_syslog(daemon: HostDaemon) -> list[str]:
     return [re.sub(f"^.*?{tag} ", "", line) for log in daemon.host.existing(searches) for line in log.lines]
 
 
-def _search_member(member: ZooKeeperDaemon) -> list[str]:
+def _search_member(member: ZooKeeperOnHost) -> list[str]:
     """Return the errors in the log files of a member, then those of its unit or container."""
     lines: list[str] = []
     if not member.container:
@@ -164,7 +164,7 @@ def _search_member(member: ZooKeeperDaemon) -> list[str]:
     return lines
 
 
-def _list_rotated_logs(member: ZooKeeperDaemon, log: PurePosixPath) -> list[str]:
+def _list_rotated_logs(member: ZooKeeperOnHost, log: PurePosixPath) -> list[str]:
     """Return the files that log4j has split off a log within the searched hours, by size or date; the oldest first."""
     files = entries(member.host, str(log.parent), f"{log.name}.*[0-9]")
     since = member.host.need(Clock()).now - _count_hours(member.cluster) * 3600
@@ -203,7 +203,7 @@ def _find_mysql_log(cluster: ClusterReading, host: HostFacts, container: Contain
 _READERS: Mapping[Area, Callable[[ClusterReading, HostFacts], ServerLog | None]] = {
     **{
         kind.area: partial(_read_daemon, kind)
-        for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
+        for kind in (DockerOnHost, ZooKeeperOnHost, MasterOnHost, SlaveOnHost, MarathonOnHost)
     },
     Area.MYSQL: _read_mysql,
 }

@@ -13,7 +13,7 @@ from runbook.findings import Finding
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.zookeeper.config import BOM, ZooCfg, member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, is_directory
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
 from runbook.services.zookeeper.rules.log_causes import MYID_MISSING, SOURCE
 
 _WRITE = "apply chapter 1 to rewrite the file; it restarts the member only while the others keep a quorum"
@@ -56,7 +56,7 @@ LOOPBACK_ADDRESS = KnownCause(
 )
 
 
-def _is_alone(member: ZooKeeperDaemon) -> bool:
+def _is_alone(member: ZooKeeperOnHost) -> bool:
     """Return whether the member is a single server, which needs neither server lines nor an id."""
     return len(member.site.having("zookeeper")) == 1 and not member.report.member.config.servers
 
@@ -66,7 +66,7 @@ def _is_alone(member: ZooKeeperDaemon) -> bool:
     *(NO_ZOO_CFG, BYTE_ORDER_MARK, NO_DYNAMIC_FILE, WRONG_MEMBERS, WRONG_DYNAMIC_MEMBERS),
     *(OTHER_DATA_DIR, OTHER_CLIENT_PORT),
 )
-def zoo_cfg(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def zoo_cfg(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find a missing zoo.cfg or dynamic file, a byte order mark, and wrong members, dataDir or clientPort."""
     report, zookeeper, path = member.report, member.site.zookeeper, zoo_cfg_path(member.site)
     config, files = report.member.config, report.member.files
@@ -91,7 +91,7 @@ def zoo_cfg(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(OTHER_CLIENT_PORT, evidence)
 
 
-def _describe_wrong_members(member: ZooKeeperDaemon) -> Iterator[str]:
+def _describe_wrong_members(member: ZooKeeperOnHost) -> Iterator[str]:
     """Describe each `server.N` line that differs from the parameters, naming the hosts where it is right."""
     site = member.site
 
@@ -112,7 +112,7 @@ def _describe_wrong_members(member: ZooKeeperDaemon) -> Iterator[str]:
 
 
 @member_rule("myid", MYID_MISSING, MYID_MISPLACED, MYID_WRONG)
-def myid(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def myid(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find a myid that is missing, misplaced or wrong. The finding's command rewrites it, if that alone is safe."""
     report = member.report
     if _is_alone(member) or not report.same_data_dir or not is_directory(member.host, report.data):
@@ -141,7 +141,7 @@ def myid(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 
 @member_rule("own address", LOOPBACK_ADDRESS)
-def own_address(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def own_address(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find that the member's name in zoo.cfg resolves to a loopback address on its own host."""
     own = member.report.host.address
     for name, address, line in loopback_names(member.host, own):

@@ -35,7 +35,7 @@ _LOST_CONNECTION = re.compile(
 )
 
 
-class ZooKeeperDaemon(HostDaemon):
+class ZooKeeperOnHost(HostDaemon):
     """A member of the ensemble."""
 
     role, area, name, chapter = "zookeeper", Area.ZOOKEEPER, "zookeeper", "1"
@@ -210,7 +210,7 @@ def _is_routine(lines: Iterable[str]) -> bool:
     return all(" - WARN " in line or _LOST_CONNECTION.search(line) for line in lines)
 
 
-Judge = Callable[[ZooKeeperDaemon], Iterable[Finding]]
+Judge = Callable[[ZooKeeperOnHost], Iterable[Finding]]
 
 
 def member_rule(title: str, *causes: KnownCause) -> Callable[[Judge], Rule]:
@@ -221,7 +221,7 @@ def member_rule(title: str, *causes: KnownCause) -> Callable[[Judge], Rule]:
 
     def declare(judge: Judge) -> Rule:
         def judged(cluster: ClusterReading, host: HostFacts) -> Iterable[Finding]:
-            member = ZooKeeperDaemon(cluster, host)
+            member = ZooKeeperOnHost(cluster, host)
             if member.container is None and member.is_installed:
                 for finding in judge(member):
                     yield replace(finding, severity=Severity.WARNING) if member.serves else finding

@@ -19,7 +19,7 @@ from runbook.services.zookeeper.lost_data import DataFileNames
 from runbook.services.zookeeper.member import is_directory
 from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.report import MemberReport
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
 from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY
 
 _NO_SNAPSHOT = "No snapshot found, but there are log entries"
@@ -60,7 +60,7 @@ SEVERAL_OWNERS = KnownCause(
 
 
 @member_rule("data directory", NO_DATA_DIRECTORY, NO_ACCESS, CANNOT_WRITE, SEVERAL_OWNERS)
-def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def directory(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find a data directory that is missing, that the member's user cannot use, or whose files have several owners."""
     report, host = member.report, member.host
     if not is_directory(host, report.data):
@@ -82,7 +82,7 @@ def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(SEVERAL_OWNERS, evidence, user=member.user, stores=report.stores)
 
 
-def _list_denied_files(member: ZooKeeperDaemon, directories: Sequence[HostFile]) -> list[HostFile]:
+def _list_denied_files(member: ZooKeeperOnHost, directories: Sequence[HostFile]) -> list[HostFile]:
     """Return the directories that the member's user cannot write, and the data files that it cannot read."""
     report, host = member.report, member.host
     files = host.existing(PathStatus(f"{report.stores[0]}/{file.name}") for file in report.files)
@@ -94,7 +94,7 @@ def _list_denied_files(member: ZooKeeperDaemon, directories: Sequence[HostFile])
 
 
 @member_rule("data of the running member", GONE)
-def lost_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def lost_files(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find a member that serves from memory. A dataDir that differs from the parameters has its own finding."""
     report = member.report
     if member.process is None or not report.same_data_dir:
@@ -114,7 +114,7 @@ def lost_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 
 @member_rule("data files", DAMAGED)
-def data_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def data_files(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find damaged files by their first and last bytes, or by the log of a member that has ended."""
     report = member.report
     damaged = _describe_damaged_files(report)
@@ -142,7 +142,7 @@ def _describe_damaged_files(report: MemberReport) -> list[str]:
     return damaged
 
 
-def _build_damage_finding(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> Finding:
+def _build_damage_finding(member: ZooKeeperOnHost, evidence: str, stores: Sequence[str]) -> Finding:
     """Return the finding of damaged data. If the others have a quorum, its command may move `stores` aside."""
     finding = member.finding(DAMAGED, evidence, why=_describe_quorum(member), stores=stores)
     if member.others_have_quorum:
@@ -150,14 +150,14 @@ def _build_damage_finding(member: ZooKeeperDaemon, evidence: str, stores: Sequen
     return finding
 
 
-def add_repair_of_damage(member: ZooKeeperDaemon, finding: Finding) -> Finding:
+def add_repair_of_damage(member: ZooKeeperOnHost, finding: Finding) -> Finding:
     """Return a copy of a finding about a possibly damaged record, with the log's path and the repair."""
     report = member.report
     repair = _build_damage_finding(member, _add_replayed_logs(report, finding.evidence), report.stores)
     return replace(repair, id=finding.id, cause=finding.cause, hint=f"{finding.hint}: {repair.hint}")
 
 
-def _describe_quorum(member: ZooKeeperDaemon) -> str:
+def _describe_quorum(member: ZooKeeperOnHost) -> str:
     if member.others_have_quorum:
         return "the others have a quorum, so the member can copy all data from them"
     return "no quorum serves without it, so this may be the only copy of some data: first start the intact members"
@@ -173,7 +173,7 @@ def _add_replayed_logs(report: MemberReport, evidence: str) -> str:
     return f"{evidence}, in one of {first(logs, 4)}"
 
 
-def moved_aside(member: ZooKeeperDaemon, finding: Finding, stores: Sequence[str]) -> Finding:
+def moved_aside(member: ZooKeeperOnHost, finding: Finding, stores: Sequence[str]) -> Finding:
     """Return `finding` with a command that renames `stores` and starts the member. Nothing is run.
 
     It is returned unchanged unless the member is down, has no container, and another member leads with data.

@@ -13,9 +13,9 @@ from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule,
 from runbook.causes.thresholds import share_of
 from runbook.facts import HostFacts
 from runbook.findings import Finding, Severity
-from runbook.services.marathon.daemon.checks import StoredState
+from runbook.services.marathon.instances.checks import StoredState
 from runbook.services.zookeeper.questions import ensemble, member_loads
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.services.zookeeper.rules.log_causes import TOO_MANY_CONNECTIONS
 from runbook.views.headroom import Gauge
 
@@ -62,7 +62,7 @@ def _find_busiest_client(cluster: ClusterReading, name: str) -> tuple[str, int]:
 def connection_limit(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find a client that has reached maxClientCnxns: every further daemon on its host is refused."""
     client, count = _find_busiest_client(cluster, host.name)
-    member = ZooKeeperDaemon(cluster, host)
+    member = ZooKeeperOnHost(cluster, host)
     if member.container:
         limit = member.container.zookeeper_setting(host, "maxClientCnxns")
     else:

@@ -14,7 +14,7 @@ from runbook.findings import Finding, Severity
 from runbook.services.common.rules import limits, ports
 from runbook.services.common.rules.log import FAILED, KEEPS_ENDING, ending, log_command
 from runbook.services.zookeeper.rules import configuration, data, process
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.services.zookeeper.rules.log_causes import (
     NOT_SERVING,
     NOT_STARTING,
@@ -27,10 +27,10 @@ _FROM_THE_LEADER = ("zookeeper.log-not-truncated", "zookeeper.files-disagree")
 """The causes that a copy of the leader's data repairs."""
 
 
-def _is_explained(member: ZooKeeperDaemon) -> bool:
+def _is_explained(member: ZooKeeperOnHost) -> bool:
     """Return whether a rule about the host's state finds a problem, which the log would only repeat."""
     rules = [process.pid_file_of, configuration.zoo_cfg, configuration.myid, data.directory, data.data_files]
-    for rule in (*rules, ports.ports(ZooKeeperDaemon), limits.limits(ZooKeeperDaemon)):
+    for rule in (*rules, ports.ports(ZooKeeperOnHost), limits.limits(ZooKeeperOnHost)):
         with suppress(RunbookError):  # that rule reports it
             findings = rule.function(member.cluster, member.host)
             if any(isinstance(item, Finding) and item.severity is Severity.PROBLEM for item in findings):
@@ -41,7 +41,7 @@ def _is_explained(member: ZooKeeperDaemon) -> bool:
 @host_rule(Area.ZOOKEEPER, "log", *dict.fromkeys((*NOT_STARTING, *NOT_SERVING)), FAILED, KEEPS_ENDING)
 def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the most specific cause in the log, or else show with which error the member has ended."""
-    member = ZooKeeperDaemon(cluster, host)
+    member = ZooKeeperOnHost(cluster, host)
     if member.serves or (member.process is None and not member.has_ended):
         return
     if member.process is not None and current_contacts().is_barred(Area.ZOOKEEPER, host.name):
@@ -57,7 +57,7 @@ def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         yield from _explain_exit(member, complaints)
 
 
-def _explain_exit(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterator[Finding]:
+def _explain_exit(member: ZooKeeperOnHost, complaints: Sequence[str]) -> Iterator[Finding]:
     """Yield misplaced data files if there are any; otherwise the member's last error, unless it was just killed."""
     if misplaced := list(_find_misplaced_files(member)):
         yield from misplaced
@@ -65,7 +65,7 @@ def _explain_exit(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterato
         yield ending(member, complaints, member_log_command(member))
 
 
-def _build_log_finding(member: ZooKeeperDaemon, cause: KnownCause, evidence: str) -> Finding:
+def _build_log_finding(member: ZooKeeperOnHost, cause: KnownCause, evidence: str) -> Finding:
     """Return the finding for a logged cause, with the repair if a copy of the leader's data would fix it."""
     finding = member.finding(cause, evidence)
     if cause.id in _FROM_THE_LEADER:
@@ -75,7 +75,7 @@ def _build_log_finding(member: ZooKeeperDaemon, cause: KnownCause, evidence: str
     return finding
 
 
-def _find_misplaced_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def _find_misplaced_files(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find transaction logs in dataDir and snapshots in dataLogDir. ZooKeeper logs that only from 3.4.13 on."""
     report = member.report
     if member.container or len(report.stores) == 1:
@@ -88,7 +88,7 @@ def _find_misplaced_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
             yield member.finding(cause, f"{', '.join(names[:3])} in {store}")
 
 
-def member_log_command(member: ZooKeeperDaemon) -> str:
+def member_log_command(member: ZooKeeperOnHost) -> str:
     """Return the command that shows the end of a member's log on its host."""
     if member.container or not member.report.complaints:
         return log_command(member)

@@ -1,4 +1,4 @@
-"""The causes that the log of a member reveals. Their texts may use the paths of `ZooKeeperDaemon.finding`."""
+"""The causes that the log of a member reveals. Their texts may use the paths of `ZooKeeperOnHost.finding`."""
 
 from __future__ import annotations
 

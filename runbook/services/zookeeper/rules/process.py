@@ -15,7 +15,7 @@ from runbook.services.common.rules.log_causes import NO_JAVA
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import config_of, has_java, is_server
 from runbook.services.zookeeper.report import moved
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
 
 _SOURCE = "zkServer.sh and zkEnv.sh of 3.4.6"
 
@@ -56,7 +56,7 @@ OTHER_ZOO_CFG = KnownCause(
 
 
 @member_rule("pid file", PID_REUSED, PID_UNNAMED)
-def pid_file_of(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def pid_file_of(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find a pid file that names another program, or does not name the running member."""
     report = member.report
     path, pid = pid_file(member.site), report.noted_pid
@@ -86,7 +86,7 @@ def pid_file_of(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 
 @member_rule("paths", OTHER_PATH, OTHER_ZOO_CFG)
-def paths(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def paths(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find a pid file, log directory or zoo.cfg of the member that differs from the parameters."""
     environment = text_of(member.host, f"{member.site.zookeeper.conf_dir}/zookeeper-env.sh") or ""
     for _, evidence, hint in moved(member.site, environment):
@@ -100,7 +100,7 @@ def paths(member: ZooKeeperDaemon) -> Iterator[Finding]:
 
 
 @member_rule("Java", NO_JAVA)
-def java(member: ZooKeeperDaemon) -> Iterator[Finding]:
+def java(member: ZooKeeperOnHost) -> Iterator[Finding]:
     """Find that zkServer.sh lacks Java. The script prints that only to the terminal; a unit logs it."""
     if member.process is not None or member.start_command:
         return

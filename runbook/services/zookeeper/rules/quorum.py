@@ -13,7 +13,7 @@ from runbook.findings import ApplyCommand, Finding
 from runbook.services.common.rules import network
 from runbook.services.zookeeper.checks import DIVERGED_HINT, Ensemble, EnsembleMember
 from runbook.services.zookeeper.questions import divergence, ensemble
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 
 _SOURCE = "ZooKeeper's Administrator's Guide of 3.4.6, Clustered Setup"
 _VERIFY = "runbook verify SITE --chapters 1"
@@ -110,6 +110,6 @@ def same_data(cluster: ClusterReading) -> Iterator[Finding]:
 @host_rule(Area.ZOOKEEPER, "ports between members", *network.CAUSES)
 def between_members(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find why other members cannot connect to the quorum port or the election port."""
-    member = ZooKeeperDaemon(cluster, host)
+    member = ZooKeeperOnHost(cluster, host)
     is_in_doubt = any(other.mode == "not serving" for other in ensemble(cluster).members)
     yield from network.obstacles(member, member.ports[1:], ["zookeeper"], only_filtered=not is_in_doubt)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from runbook.services.common.rules.shared import guards_of, rules_of
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 
-RULES = rules_of(ZooKeeperDaemon)
-GUARDS = guards_of(ZooKeeperDaemon)
+RULES = rules_of(ZooKeeperOnHost)
+GUARDS = guards_of(ZooKeeperOnHost)

@@ -33,8 +33,8 @@ from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import daemon_steps
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import Protection
-from runbook.services.marathon.daemon import checks as marathon_checks
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import checks as marathon_checks
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
 from runbook.services.zookeeper.config import PROCESS, server_lines

@@ -40,7 +40,7 @@ from runbook.remote.ssh import routed_kazoo
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.daemon import restore_guard, steps
+from runbook.services.marathon.instances import restore_guard, steps
 from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper import process
 from runbook.site import Site

@@ -20,7 +20,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.executions.execution import MAIN
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps as docker
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.overview.checks import _check_software
 from runbook.services.overview.host_report import HostReport

@@ -17,9 +17,12 @@ from runbook.errors import LockHeld
 from runbook.operations.drain import command, quorums
 from runbook.operations.drain.command import command_lock, run_command
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.daemon import ZooKeeperDaemon
 from tests.support.samples.mesos_site import site
 
 Event = dict[str, Any]
@@ -146,10 +149,10 @@ def test_each_quorum_of_the_host_must_hold_without_it(
         spared = CheckOutcome(kind is not refusing, f"{'too few' if kind is refusing else 'enough'} remain")
         ensemble = SimpleNamespace(complete=lambda: CheckOutcome(True, ""), can_spare=lambda host, it=spared: it)
         monkeypatch.setattr(kind, "ask", lambda site, it=ensemble: it)
-    monkeypatch.setattr(quorums, "with_votes", lambda site, ensemble: ensemble)
-    for role in ("zookeeper", "mesos_master"):
-        monkeypatch.setitem(quorums._CAN_REJOIN, role, lambda *_: CheckOutcome(True, ""))
+    monkeypatch.setattr("runbook.services.mesos.master.guards.with_votes", lambda site, ensemble, hosts: ensemble)
+    for daemon in (ZooKeeperDaemon, MasterDaemon):
+        monkeypatch.setattr(daemon, "can_rejoin", lambda *_: CheckOutcome(True, ""))
     cluster = site(members, more="mesos: {master: {allow_even: true}}")
-    outcome = quorums.can_do_without(cluster, cluster.hosts[0])
+    outcome = quorums.can_do_without(Hosts(cluster, cluster.hosts), cluster.hosts[0])
     assert (outcome.holds, outcome.final) == (holds, members < 3)
     assert text in outcome.text

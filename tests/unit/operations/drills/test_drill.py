@@ -20,7 +20,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateAnswer
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
-from runbook.services.marathon.daemon import stalls
+from runbook.services.marathon.instances import stalls
 from runbook.services.mesos.client import MesosMaster
 from tests.support.doubles.slaves import SITE, FakeSlaves
 

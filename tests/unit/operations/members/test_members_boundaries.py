@@ -13,9 +13,12 @@ from runbook.operations.members.masters import fencing_order, voters
 from runbook.operations.members.transition import EnsembleStage, Transition
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.daemon import ZooKeeperDaemon
 from runbook.site import Site
 from tests.support.models.host import on_models
 from tests.support.models.mesos import MesosHost
@@ -48,7 +51,7 @@ def test_a_drain_needs_the_consent_of_each_quorum_of_its_host(
     parameters: Site, members: Ensemble, host: str, holds: bool, text: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answer(monkeypatch, members)
-    outcome = quorums.can_do_without(parameters, parameters.host(host))
+    outcome = quorums.can_do_without(Hosts(parameters, parameters.hosts), parameters.host(host))
     assert (outcome.holds, outcome.text[: len(text)]) == (holds, text)
 
 
@@ -60,24 +63,25 @@ def answer(
     monkeypatch.setattr(Ensemble, "ask", lambda _: members)
     monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
     rejoins = CheckOutcome(can_rejoin, "a new process may not rejoin")
-    monkeypatch.setattr(quorums, "_CAN_REJOIN", dict.fromkeys(quorums._CAN_REJOIN, lambda *_: rejoins))
+    for kind in (ZooKeeperDaemon, MasterDaemon, MarathonDaemon):
+        monkeypatch.setattr(kind, "can_rejoin", lambda *_: rejoins)
 
 
 @pytest.mark.parametrize("parameters", [site("12"), site("123", observers="3"), site("123", "12")])
 def test_no_wait_helps_a_drain_of_one_of_two_voters(parameters: Site) -> None:
-    outcome = quorums.can_do_without(parameters, parameters.hosts[0])
+    outcome = quorums.can_do_without(Hosts(parameters, parameters.hosts), parameters.hosts[0])
     assert (outcome.holds, outcome.final) == (False, True)
     assert outcome.text.endswith("only node1 and node2 can vote")
 
 
 def test_a_drain_waits_until_the_services_of_its_host_are_complete(monkeypatch: pytest.MonkeyPatch) -> None:
     answer(monkeypatch, led(3, 3), is_complete=False)
-    assert not quorums.can_do_without(site("123"), site("123").hosts[0]).holds
+    assert not quorums.can_do_without(Hosts(site("123"), site("123").hosts), site("123").hosts[0]).holds
 
 
 def test_no_host_is_drained_whose_member_could_not_rejoin(monkeypatch: pytest.MonkeyPatch) -> None:
     answer(monkeypatch, led(3, 3), can_rejoin=False)
-    outcome = quorums.can_do_without(site("123"), site("123").hosts[0])
+    outcome = quorums.can_do_without(Hosts(site("123"), site("123").hosts), site("123").hosts[0])
     assert (outcome.holds, outcome.text) == (False, "ZooKeeper: a new process may not rejoin")
 
 
@@ -87,7 +91,9 @@ def test_a_drain_warns_of_taking_the_only_marathon(
 ) -> None:
     answer(monkeypatch, led(3, 3))
     parameters = site("123", "123", marathons)
-    assert ("the only Marathon" in quorums.can_do_without(parameters, parameters.hosts[0]).text) is warns
+    assert (
+        "the only Marathon" in quorums.can_do_without(Hosts(parameters, parameters.hosts), parameters.hosts[0]).text
+    ) is warns
 
 
 FEWER = "an ensemble of fewer than 3 voters cannot change"

@@ -37,7 +37,7 @@ from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import ZooCfg, server_lines
-from runbook.services.zookeeper.daemon import MemberService
+from runbook.services.zookeeper.member_service import MemberService
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 from tests.support.hosts.local import LocalHost

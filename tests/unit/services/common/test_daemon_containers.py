@@ -31,7 +31,7 @@ from runbook.operations.drills import faults
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
 from runbook.pages.board.output import BYTES, tail
-from runbook.remote.engine.guarding import CallGuards
+from runbook.remote.engine.guarding import CallGuards, rules_of
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers, refuse_containers
@@ -39,16 +39,15 @@ from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.starting import at_boot
 from runbook.services.common.rules.starting import down as is_down
 from runbook.services.docker.steps import DockerPackage, DockerService
-from runbook.services.guarding.daemons import rules_of
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.overview import checks as preflight_checks
 from runbook.services.overview.host_report import HostReport
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Role, Site
 from runbook.steps import Service
 from runbook.steps.containers import Container
@@ -126,7 +125,7 @@ def test_each_daemon_is_found_running_and_stopped(role: Role) -> None:
 def test_a_container_counts_while_its_supervisor_restarts_the_daemon() -> None:
     host = without_daemon("zookeeper", image="mbabineau/zookeeper-exhibitor")
     assert found(host) == ["zookeeper has the container box, which is not stopped"]
-    assert causes(host, ZooKeeperDaemon) == []
+    assert causes(host, ZooKeeperOnHost) == []
     with pytest.raises(StepFailed, match="nor starts a second one"):
         host.plan(zookeeper.service(SITE))
     assert found(without_daemon("zookeeper", ports={12181: 2181})) == []
@@ -326,7 +325,7 @@ def test_a_restore_promises_a_block_only_where_the_unit_starts_marathon(on: Call
 # reading and saving
 
 
-def causes(host: ModelHost, kind: type[HostDaemon] = MarathonDaemon) -> list[str]:
+def causes(host: ModelHost, kind: type[HostDaemon] = MarathonOnHost) -> list[str]:
     cluster = ModelCluster(SITE, {"node1": host})
     return [finding.id for rule in (at_boot, is_down) for finding in cluster.found(rule(kind), "node1")]
 

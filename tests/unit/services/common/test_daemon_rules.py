@@ -35,7 +35,7 @@ BAD_FLAG = KnownCause("x.flag", "a flag", hint="remove {flag}", source="x", patt
 START = "systemctl start mesos-master"
 
 
-class MasterDaemon(daemons.MasterDaemon):
+class MasterOnHost(daemons.MasterOnHost):
     """Stands for any daemon whose start does no harm."""
 
     guard_needs_files = False
@@ -70,7 +70,7 @@ def killed(**properties: str) -> ModelHost:
 
 def found(host: ModelHost, others: ModelHost | None = None, works: bool = True) -> list[Finding]:
     cluster = ModelCluster(SITE, dict.fromkeys(("node2", "node3"), others or running()) | {"node1": host})
-    rules = (*rules_of(MasterDaemon), log_rule(MasterDaemon, [BAD_FLAG], works=lambda _: works))
+    rules = (*rules_of(MasterOnHost), log_rule(MasterOnHost, [BAD_FLAG], works=lambda _: works))
     return [finding for rule in rules for finding in cluster.found(rule, "node1")]
 
 
@@ -254,7 +254,7 @@ def test_the_rule_that_blocks_is_named_and_gets_narrow_exceptions(rules: str, co
 def test_a_blocked_port_that_the_daemon_opens_later_is_admitted_too() -> None:
     host = filtering("-A INPUT -p tcp -m multiport --dports 8150,2888 -j DROP")
     cluster = ModelCluster(SITE, dict.fromkeys(("node2", "node3"), filtering("", "no answer")) | {"node1": host})
-    (finding,) = obstacles(MasterDaemon(cluster, cluster.host("node1")), [8150, 2888, 2999], ["mesos_master"])
+    (finding,) = obstacles(MasterOnHost(cluster, cluster.host("node1")), [8150, 2888, 2999], ["mesos_master"])
     assert [f"--dport {port}" in finding.command for port in (8150, 2888, 2999)] == [True, True, False]
 
 
@@ -263,7 +263,7 @@ def test_a_port_without_a_listener_is_reported_if_a_rule_explains_its_refusal(ta
     host = filtering(f"-A INPUT -p tcp -m tcp --dport 2888 -j {target}")
     callers = dict.fromkeys(("node2", "node3"), filtering("", "Connection refused"))
     cluster = ModelCluster(SITE, callers | {"node1": host})
-    daemon = MasterDaemon(cluster, cluster.host("node1"))
+    daemon = MasterOnHost(cluster, cluster.host("node1"))
     findings = obstacles(daemon, [8150, 2888], ["mesos_master"], only_filtered=True)
     assert ["--dport 2888" in finding.command for finding in findings] == [True] * count
 

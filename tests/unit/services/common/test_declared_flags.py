@@ -25,8 +25,8 @@ from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import RefusedSettings, refusals
 from runbook.services.common.daemon.writing import edits_for, write
-from runbook.services.marathon.daemon import steps as marathon
-from runbook.services.marathon.daemon.checks import other_settings
+from runbook.services.marathon.instances import steps as marathon
+from runbook.services.marathon.instances.checks import other_settings
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_differences, master_flags
 from runbook.services.mesos.master import steps as master_steps

@@ -33,7 +33,7 @@ from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.slave.forecast import forecast_host

@@ -10,7 +10,7 @@ import pytest
 from runbook.errors import StepFailed
 from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, flag_source
 from tests.support.hosts.local import LocalHost
 from tests.support.models.host import ModelHost

@@ -15,7 +15,7 @@ from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.running import running_differences
 from runbook.services.common.daemon.steps import PackagedDaemon
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.slave.steps import slave_service

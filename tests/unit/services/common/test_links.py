@@ -13,7 +13,7 @@ from runbook.facts.firewall import FilterRules
 from runbook.facts.names import NameAddresses
 from runbook.facts.reaching import ConnectionFault
 from runbook.services.common.links import check_routes
-from runbook.services.marathon.daemon import checks as marathon
+from runbook.services.marathon.instances import checks as marathon
 from runbook.services.mesos.master import guards as masters
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble

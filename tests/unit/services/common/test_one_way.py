@@ -18,7 +18,7 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.common.daemon.writing import edits_for, write
 from runbook.services.docker.steps import configured_service
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import configuration
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.zookeeper import steps as zookeeper

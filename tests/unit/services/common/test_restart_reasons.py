@@ -11,8 +11,8 @@ from runbook.facts import HostFacts
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.restart import RestartReasons, find_restart_reasons
-from runbook.services.marathon.daemon import steps
-from runbook.services.marathon.daemon.steps import CONF, MarathonService
+from runbook.services.marathon.instances import steps
+from runbook.services.marathon.instances.steps import CONF, MarathonService
 from tests.support.models.daemons import install_marathon, start
 from tests.support.models.host import ModelHost
 from tests.support.samples.mesos_site import site

@@ -14,7 +14,7 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.restart import lost_settings
-from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.slave.steps import slave_service
 from tests.support.models import daemon_settings

@@ -21,8 +21,8 @@ from runbook.services.common.daemon.refusals import RefusedSettings, steps_by_ho
 from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon import steps as marathon
-from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.instances import steps as marathon
+from runbook.services.marathon.instances.checks import Instances
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.zookeeper.connection import connection_steps
 from tests.support.models import daemon_settings

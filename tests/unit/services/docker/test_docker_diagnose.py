@@ -72,7 +72,7 @@ def test_a_failed_unit_that_docker_requires_is_quoted_in_place_of_a_start() -> N
     host = stopped_docker(properties={"Requires": "docker.socket basic.target"})
     host.unit("docker.socket", id="docker.socket", active="failed")
     host.given[JournalLines] = LogLines(("Failed to create listening socket (/run/docker.sock): Address in use",))
-    (finding,) = found(down(daemon.DockerDaemon), host)
+    (finding,) = found(down(daemon.DockerOnHost), host)
     assert "requires docker.socket, which has failed; its log ends with: Failed to create" in finding.evidence
     assert finding.command == "systemctl status -l -- docker.socket"
 
@@ -83,7 +83,7 @@ def test_a_socket_that_fails_with_docker_does_not_hide_its_last_words(result: st
     unit = host.units["docker"]
     host.units["docker"] = replace(unit, properties={**unit.properties, "Requires": "docker.socket"})
     host.unit("docker.socket", id="docker.socket", active="failed", properties={"Result": result})
-    assert ids(down(daemon.DockerDaemon), host) == []
+    assert ids(down(daemon.DockerOnHost), host) == []
     assert "something without a rule" in found(daemon.LOG, host)[0].evidence
 
 

@@ -16,6 +16,7 @@ from runbook.remote.hosts import Output
 from runbook.services.docker import steps, workload
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks
 from runbook.services.docker.client import DaemonState
+from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.docker.workload import Awaited, RunningContainer, Workload
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
@@ -190,5 +191,5 @@ class Damaged(FakeHosts):
 
 def test_a_damaged_host_is_not_idle_and_comes_before_all_others() -> None:
     hosts = Damaged("node1", "node2", "node3")
-    steps.apply_with_restarts(hosts, (PACKAGE,))  # type: ignore[arg-type]
+    DockerDaemon(hosts).apply((PACKAGE,))
     assert hosts.checked == [("node3", False), ("node2", True)]

@@ -14,13 +14,13 @@ from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
+from runbook.remote.gates.approval import UPGRADE
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.costs import ACTIVATE
-from runbook.services.docker import steps
+from runbook.services.docker import daemon, steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.steps import REGISTRY_DROP_IN, RESTART, DockerPackage, DockerService
-from runbook.services.versions.routes import UPGRADE
 from runbook.site import Site
 from runbook.steps.units import PackagedUnit
 from tests.support.models.docker import add_container, running_docker, silenced, stopped_docker, without_docker
@@ -184,10 +184,10 @@ class FakeHosts:
 def test_next_docker_is_restarted_once_the_workload_has_recovered(
     monkeypatch: pytest.MonkeyPatch, recovered: bool
 ) -> None:
-    monkeypatch.setattr(steps, "daemon_states", lambda hosts: dict.fromkeys(hosts.names, DaemonState()))
+    monkeypatch.setattr(daemon, "daemon_states", lambda hosts: dict.fromkeys(hosts.names, DaemonState()))
     monkeypatch.setattr(DockerSnapshot, "recovered", lambda *_: CheckOutcome(recovered, ""))
     hosts = FakeHosts("node1", "node2", "node3")
-    steps.apply_with_restarts(hosts, (steps.install(hosts.site),))  # type: ignore[arg-type]
+    daemon.DockerDaemon(hosts).apply((steps.install(hosts.site),))
     assert hosts.checked == ([("node2", True), ("node3", True)] if recovered else [("node2", False)])
 
 

@@ -20,8 +20,8 @@ from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp, _
 from runbook.services.marathon.apps.diagnose import STUCK, explain, explain_app
 from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.daemon import stalls
 from runbook.services.marathon.definitions import differences, update_of
+from runbook.services.marathon.instances import stalls
 from runbook.site import Site
 from runbook.steps import api
 from tests.support.doubles.http_server import Loopback, answer

@@ -22,7 +22,7 @@ from runbook.remote.results import ApplyResult
 from runbook.rollout.resuming import scope
 from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.daemon.checks import Instances, MarathonFramework
+from runbook.services.marathon.instances.checks import Instances, MarathonFramework
 from runbook.services.mesos.model import ClusterState
 from runbook.site.schema import ImprovementParameters
 from tests.support.doubles.drill_notes import keep_notes_in_memory

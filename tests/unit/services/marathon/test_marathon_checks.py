@@ -15,7 +15,7 @@ from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.apps import checks
 from runbook.services.marathon.apps.checks import answers
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon.checks import (
+from runbook.services.marathon.instances.checks import (
     Instances,
     MarathonFramework,
     MarathonMember,

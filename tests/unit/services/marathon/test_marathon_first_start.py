@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from runbook.remote.hosts import Hosts
-from runbook.services.marathon.daemon import steps
+from runbook.services.marathon.instances import steps
 from runbook.site import Site
 from tests.support.models.daemons import install_marathon, start
 from tests.support.models.host import ModelHost

@@ -9,8 +9,8 @@ import pytest
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon import checks
-from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.instances import checks
+from runbook.services.marathon.instances.checks import Instances
 from tests.support.samples.mesos_site import site
 from tests.unit.services.marathon.test_marathon_checks import down, instances, members, view
 

@@ -10,8 +10,8 @@ from runbook.errors import ParameterError, StepFailed
 from runbook.facts.logs import LogLines, MatchingLines
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import ConfiguredDaemon
-from runbook.services.marathon.daemon import steps
-from runbook.services.marathon.daemon.steps import CONF
+from runbook.services.marathon.instances import steps
+from runbook.services.marathon.instances.steps import CONF
 from runbook.site import Site
 from runbook.steps import Absent, Directory, File, Lines
 from tests.support.models.daemon_settings import first_settings

@@ -10,7 +10,7 @@ from runbook.errors import ParameterError
 from runbook.facts import Unknown
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import HostPlatform
-from runbook.services.marathon.daemon.steps import install, needs_no_file
+from runbook.services.marathon.instances.steps import install, needs_no_file
 from runbook.site import Site
 from tests.support.models.daemons import install_marathon, start
 from tests.support.models.host import ModelHost

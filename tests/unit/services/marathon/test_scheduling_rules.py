@@ -33,16 +33,16 @@ from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.drill_kills import KILLS, RESTARTED
 from runbook.services.marathon.apps.stranded import STRANDED
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon import restore_guard
-from runbook.services.marathon.daemon.checks import Instances, MarathonMember, _find_misled_standbys
+from runbook.services.marathon.instances import restore_guard
+from runbook.services.marathon.instances.checks import Instances, MarathonMember, _find_misled_standbys
 from runbook.services.marathon.rules import apps as app_rules
 from runbook.services.marathon.rules import containers, instances, scheduling
-from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos import questions as mesos
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import logs, masters, settings, slaves
-from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mesos.slave.tasks import ended_tasks
 from runbook.services.overview.parts import ask_marathon
 from runbook.services.overview.rules import versions
@@ -764,17 +764,17 @@ def why_down(kind: type[HostDaemon], host: ModelHost, answers: Mapping[Any, Any]
 )
 def test_a_master_is_started_only_with_its_replica(quorum: str, replica: str, harm: str) -> None:
     host = install_mesos(ModelHost(), "mesos-master", {"quorum": quorum, "work_dir": "/w"}).mkdir(f"/w/{replica}")
-    (finding,) = why_down(MasterDaemon, host)
+    (finding,) = why_down(MasterOnHost, host)
     assert harm in finding.hint
     assert finding.command.startswith("runbook plan SITE" if harm else "systemctl start")
 
 
 def test_a_slave_is_started_only_if_it_is_known_not_to_be_drained() -> None:
     host = install_mesos(ModelHost(), "mesos-slave", {})
-    (finding,) = why_down(SlaveDaemon, host)
+    (finding,) = why_down(SlaveOnHost, host)
     assert finding.command == "systemctl start mesos-slave"
-    assert why_down(SlaveDaemon, host, {mesos.machines_down: frozenset({"node1"})}) == []
-    (finding,) = why_down(SlaveDaemon, host, {mesos.machines_down: NoLeader("no leader")})
+    assert why_down(SlaveOnHost, host, {mesos.machines_down: frozenset({"node1"})}) == []
+    (finding,) = why_down(SlaveOnHost, host, {mesos.machines_down: NoLeader("no leader")})
     assert "runbook plan" in finding.command
 
 
@@ -786,7 +786,7 @@ def test_a_slave_is_started_only_if_it_is_known_not_to_be_drained() -> None:
     ],
 )
 def test_a_start_that_the_runbook_has_blocked_stays_blocked(path: str, name: str) -> None:
-    (finding,) = why_down(MarathonDaemon, ModelHost().unit("marathon").write(path, ""))
+    (finding,) = why_down(MarathonOnHost, ModelHost().unit("marathon").write(path, ""))
     assert finding.id == name
     assert "Do not remove the drop-in" in finding.hint
 

@@ -16,7 +16,7 @@ from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master import checks
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.slave import chapter, effect, forecast, offers
-from runbook.services.mesos.slave import rolling as slaves
+from runbook.services.mesos.slave import daemon as slaves
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from tests.support.running.opening import opener
 

@@ -29,8 +29,8 @@ from runbook.services.mesos.master import guards as master_guards
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.master.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.slave import daemon as slaves
 from runbook.services.mesos.slave import guards
-from runbook.services.mesos.slave import rolling as slaves
 from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.effect import Forecast
@@ -116,7 +116,9 @@ def test_restart_stop_and_drain_count_only_masters_that_are_known_to_vote(
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: masters(2, 2, 2))
     monkeypatch.setattr(quorums, "takes_part", lambda *_: CheckOutcome(True, ""))
     guard = master_guards.MasterGuard(SITE, lambda _: ())
-    drained = quorums.can_do_without(SITE, SITE.hosts[2].model_copy(update={"roles": ("mesos_master",)}))
+    drained = quorums.can_do_without(
+        Hosts(SITE, SITE.hosts), SITE.hosts[2].model_copy(update={"roles": ("mesos_master",)})
+    )
     outcomes = [drained, *(guard("node3", change)[-1].probe() for change in (RESTART, STOP))]
     assert [outcome.holds for outcome in outcomes] == [votes] * 3
 
@@ -295,7 +297,7 @@ class Rollout:
         monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
 
     def begin(self) -> Any:
-        slaves.roll_out(SITE, Hosts.of(SITE, mode="apply").only("node1"))
+        slaves.SlaveDaemon(Hosts.of(SITE, mode="apply").only("node1")).start()
         return self.step("service mesos-slave")
 
     def step(self, label: str) -> Any:

@@ -12,7 +12,7 @@ from runbook.pages.board.health import ClusterReadings, node_states
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MesosState
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon.checks import MarathonFramework
+from runbook.services.marathon.instances.checks import MarathonFramework
 from runbook.services.marathon.questions import instance_views
 from runbook.services.marathon.rules import instances
 from runbook.services.mesos import host_names, questions

@@ -10,12 +10,12 @@ from runbook.causes.thresholds import Thresholds
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.files import FileTree
 from runbook.services.common.rules.starting import at_boot
-from runbook.services.marathon.daemon.checks import StoredState
+from runbook.services.marathon.instances.checks import StoredState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.questions import MemberLoad, connections, ensemble, member_loads
 from runbook.services.zookeeper.rules import load, quorum
-from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.recorded.zookeeper import HADOOP, ZOO_CFG, recorded, running_member, site
@@ -78,7 +78,7 @@ def test_the_members_that_a_reboot_leaves_down() -> None:
     hosts = {name: running_member() for name in ("node1", "node2", "node3")}
     hosts["node1"].write("/etc/rc.local", "zkServer.sh start", mode=0o755)
     hosts["node3"].given[FileTree] = Unknown("it hangs")
-    reading, rule = ModelCluster(site(), hosts), at_boot(ZooKeeperDaemon)
+    reading, rule = ModelCluster(site(), hosts), at_boot(ZooKeeperOnHost)
     assert reading.found(rule, "node1") == []
     (finding,) = reading.found(rule, "node2")
     assert "zookeeper.start_at_boot: true" in finding.hint

@@ -14,7 +14,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status, Verdict
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.daemon.checks import MarathonFramework
+from runbook.services.marathon.instances.checks import MarathonFramework
 from runbook.services.zookeeper import marathon as zookeeper_marathon
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import (
@@ -139,7 +139,7 @@ def test_the_canary_is_listed_only_with_a_restart(
     started = ApplyResult("start", Mode(mode), (StepResult("node1", "service zookeeper", start),))
     with running() as (site, fake):
         chapter = opener(ZooKeeper, working_directory)(parameters(site.marathon.http_port), mode)
-        chapter._start_in_turn(SimpleNamespace(roll_out=lambda: started))
+        chapter._start_in_turn(SimpleNamespace(start=lambda: started))
         assert chapter.check_marathon().holds
         chapter.close()
     tests = [event for event in emitted if event["event"] == "active_check"]

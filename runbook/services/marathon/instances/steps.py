@@ -43,8 +43,8 @@ from runbook.services.common.daemon.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.versions import version_numbers
 from runbook.services.common.zookeeper_session import session_of
-from runbook.services.marathon.daemon import packagings, restore_guard, stalls
 from runbook.services.marathon.definitions import minor_version
+from runbook.services.marathon.instances import packagings, restore_guard, stalls
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site

@@ -1,4 +1,4 @@
-"""Configure and start Mesos slaves one at a time, and check that each one kept its tasks. Begin with `roll_out`.
+"""The slaves as a `Daemon`: configure and start them one at a time, and check that each one kept its tasks.
 
 A *forecast* predicts, from a reading of a slave's host, what its restart will do, and lists the tasks that run there. A
 *gate* is an approval that the operator must give, here for a restart that may end tasks. Chapters 3 and 5 use this
@@ -7,11 +7,13 @@ module.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
 from runbook._util.wording import plural
+from runbook.cluster.daemon import Comparison
+from runbook.cluster.judged_step import JudgedStep
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.facts import HostFacts, Unknown
@@ -39,104 +41,103 @@ from runbook.services.mesos.flags import (
 )
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.model import TaskRecord
+from runbook.services.mesos.packaged import MesosDaemon, without_roles
 from runbook.services.mesos.slave.checks import Registrations, registration
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import ENDED_TASKS, forecasts
 from runbook.services.mesos.slave.steps import start_steps
 from runbook.services.mesos.slave.tasks import ended_tasks
-from runbook.site import HostParameters, Site
-from runbook.steps import Absent, File
+from runbook.services.mesos.steps import without_slave
+from runbook.site import HostParameters
+from runbook.steps import Absent, CommandService, File, Service
+
+START = f"service {SLAVE} start"
+"""The title of the results of a start."""
 
 
-def roll_out(
-    site: Site, hosts: Hosts, *, upgrade: bool = False, recent: Mapping[str, Forecast] | None = None
-) -> ApplyResult:
-    """Configure and start the slaves of these hosts, one at a time, and return the result of each step.
-
-    The next slave follows when this one is registered and its tasks still run. A start that may end tasks needs the
-    gate `interrupt-tasks`. If the last restart of any slave ended a task, every start with tasks needs it.
-
-    Chapter 5 calls this again after installing Docker: until then, slaves run without the containerizer `docker`.
-    `upgrade`: each host first gets the package of the parameters.
-    `recent`: forecasts of these hosts that were just made. Only `verify` uses them, which approves nothing.
-    Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
-    """
-    if hosts.mode is not Mode.VERIFY:  # an approval must rest on a new forecast
-        recent = None
-    expected = dict(recent or forecasts(site, hosts))
-    refused = _find_refusals(site, hosts, expected)
-    slaves = RollingSlaves(
-        site, hosts, expected, destructive=restarts_end_tasks(expected), upgrade=upgrade, refused=refused
-    )
-    return hosts.rolling(
-        slaves.steps,
-        until=slaves.is_back,
-        all_well=slaves.are_registered,
-        name="service mesos-slave start",
-        works=slaves.works,
-        rollback_after=partial(rollback_after, site),
-        never_ran=partial(holds_on_all, hosts, "mesos_slave", partial(_is_unused, site)),
-    )
-
-
-def _is_unused(site: Site, host: HostFacts) -> bool:
-    """Return whether the slave of a host has never been started, and has no metadata. Raises StepFailed."""
-    if not is_blocked_since_installation(host, SLAVE) or has_started_since_boot(host, SLAVE, flag_source(SLAVE, site)):
-        return False
-    (work_dir,) = directories(site, SLAVE, "work_dir").on(host)
-    return host.value(PathStatus(f"{work_dir}/meta")) is None
-
-
-def _find_refusals(site: Site, hosts: Hosts, expected: Mapping[str, Forecast]) -> Mapping[str, StepFailed]:
-    """Return why a slave must not be changed, by host name, judged by the flags of the slaves and of the masters."""
-    source = flag_source(SLAVE, site)
-    flags = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in expected.items()}
-    return refusals(hosts, flags, {"mesos_master": flag_source(MASTER, site)})
-
-
-def rollback_after(site: Site) -> float:
-    """Return the seconds for which a restarted slave is awaited before its rollback: 30 with the defaults of Mesos.
-
-    The leader removes a slave, and with it its tasks, after a number of pings without an answer. The rest of that time
-    is left for the rollback. A healthy slave may need 15 s, however short the leader's timeout is.
-    """
-    cluster = Registrations.ask(site).cluster
-    flags = {"slave_ping_timeout": "15secs", "max_slave_ping_timeouts": "5"}
-    if cluster is not None:
-        flags |= {name.replace("agent", "slave"): value for name, value in cluster.flags.items()}
-    removal = duration(flags["slave_ping_timeout"]).total_seconds() * int(flags["max_slave_ping_timeouts"])
-    return max(0.4 * removal, 15.0)
-
-
-def restarts_end_tasks(expected: Mapping[str, Forecast]) -> bool:
-    """Return whether any of these forecasts shows that an earlier restart of a slave has ended tasks."""
-    return any(forecast.has_destroyed for forecast in expected.values())
-
-
-@dataclass
-class RollingSlaves:
-    """The state of one rolling change of slaves, and the callbacks that `Hosts.rolling` calls for each host.
-
-    `Hosts.rolling` applies the `steps` of a host, and waits until the slave `is_back`. It continues only while the
-    earlier slaves `are_registered`. It rolls a slave back unless it `works`.
+class SlaveDaemon(MesosDaemon):
+    """mesos-slave. `recent`: forecasts of the hosts that were just made. Only `verify` uses them: it approves nothing.
 
     unused: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
     destructive: whether restarts are known to end tasks.
     restarted: the forecast of each slave just before its restart, and the ids of the tasks that its gate named.
-    upgrade: whether each host first gets the package of the parameters.
-    refused: why a slave must not be changed, by host name.
     """
 
-    site: Site
-    hosts: Hosts
-    unused: dict[str, Forecast]
-    destructive: bool
-    restarted: dict[str, tuple[Forecast, set[str]]] = field(default_factory=dict)
-    upgrade: bool = False
-    refused: Mapping[str, StepFailed] = field(default_factory=dict)
-    _reported_losses: set[str] = field(default_factory=set, init=False)  # the names of their hosts
+    role = "mesos_slave"
+    program = SLAVE
 
-    def steps(self, host: HostParameters) -> Sequence[Step]:
+    def __init__(self, hosts: Hosts, recent: Mapping[str, Forecast] | None = None) -> None:
+        super().__init__(hosts)
+        self.unused = dict(recent or {}) if hosts.mode is Mode.VERIFY else {}
+        self.destructive = False
+        self.restarted: dict[str, tuple[Forecast, set[str]]] = {}
+        self._reported_losses: set[str] = set()  # the names of their hosts
+
+    @property
+    def _allowed_flags(self) -> Collection[str]:
+        return self.site.mesos.slave.allowed_flags
+
+    def begin(self) -> None:
+        """Make the forecasts of all hosts."""
+        self.unused = self.unused or dict(forecasts(self.site, self.hosts))
+        self.destructive = restarts_end_tasks(self.unused)
+
+    def start(self, upgrade: bool = False) -> ApplyResult:
+        """Configure and start the slaves. The next one follows when this one is registered and its tasks still run.
+
+        A start that may end tasks needs the gate `interrupt-tasks`. If the last restart of any slave ended a task,
+        every start with tasks needs it. Chapter 5 calls this again after installing Docker: until then, slaves run
+        without the containerizer `docker`.
+        """
+        self.begin()
+        refused = self._find_refusals()
+        return self.roll_out(lambda host: self._list_start_steps(host, upgrade, refused.get(host.name)), START)
+
+    def _find_refusals(self) -> Mapping[str, StepFailed]:
+        """Return why a slave must not be changed, by host name, judged by the flags of slaves and masters."""
+        source = flag_source(SLAVE, self.site)
+        flags = {name: slave.flags or Flags.unread(source, slave.problem) for name, slave in self.unused.items()}
+        return refusals(self.hosts, flags, {"mesos_master": flag_source(MASTER, self.site)})
+
+    def list_comparisons(self) -> Iterator[Comparison]:
+        yield "3.1", self._compare_package
+        yield "3.2", self.start
+
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        steps = self._list_start_steps(host) if step.running else without_slave(without_roles(host))
+        return JudgedStep(step, self._pick_service(steps))
+
+    def never_ran(self) -> bool:
+        return holds_on_all(self.hosts, self.role, self._is_unused)
+
+    def _is_unused(self, host: HostFacts) -> bool:
+        """Return whether the slave of a host has never been started, and has no metadata. Raises StepFailed."""
+        if not is_blocked_since_installation(host, SLAVE):
+            return False
+        if has_started_since_boot(host, SLAVE, flag_source(SLAVE, self.site)):
+            return False
+        (work_dir,) = directories(self.site, SLAVE, "work_dir").on(host)
+        return host.value(PathStatus(f"{work_dir}/meta")) is None
+
+    def rollback_after(self) -> float:
+        """Return the seconds for which a restarted slave is awaited before its rollback: 30 with Mesos' defaults.
+
+        The leader removes a slave, and with it its tasks, after a number of pings without an answer. The rest of that
+        time is left for the rollback. A healthy slave may need 15 s, however short the leader's timeout is.
+        """
+        cluster = Registrations.ask(self.site).cluster
+        flags = {"slave_ping_timeout": "15secs", "max_slave_ping_timeouts": "5"}
+        if cluster is not None:
+            flags |= {name.replace("agent", "slave"): value for name, value in cluster.flags.items()}
+        removal = duration(flags["slave_ping_timeout"]).total_seconds() * int(flags["max_slave_ping_timeouts"])
+        return max(0.4 * removal, 15.0)
+
+    def is_complete(self) -> CheckOutcome:
+        return Registrations.ask(self.site).registered([host.name for host in self.site.having(self.role)])
+
+    def _list_start_steps(
+        self, host: HostParameters, upgrade: bool = False, refusal: StepFailed | None = None
+    ) -> Sequence[Step]:
         """Return the steps that configure and start the slave of a host. This uses up its forecast in `unused`."""
         forecast = self._take_forecast(host.name)
         named_at_gate = {task.id for task in forecast.endangered(self.destructive)}
@@ -148,8 +149,8 @@ class RollingSlaves:
             hosts=self.hosts,
             observe=partial(self._record_restart, named_at_gate),
             destructive=self.destructive,
-            upgrade=self.upgrade,
-            refusal=self.refused.get(host.name),
+            upgrade=upgrade,
+            refusal=refusal,
         )
 
     def _take_forecast(self, host: str) -> Forecast:
@@ -167,7 +168,7 @@ class RollingSlaves:
         """Store in `restarted` the forecast made just before a restart, and the tasks that its gate named."""
         self.restarted[before.host] = (before, named_at_gate)
 
-    def are_registered(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
+    def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
         """Check that the leader lists the slaves of these hosts."""
         return Registrations.ask(self.site).registered([host.name for host in hosts], or_deactivated=True)
 
@@ -243,3 +244,8 @@ class RollingSlaves:
             host.apply([File(ENDED_TASKS, lost)], name=name)
         elif before.has_destroyed and not ended:
             host.apply([Absent(ENDED_TASKS)], name=name)
+
+
+def restarts_end_tasks(expected: Mapping[str, Forecast]) -> bool:
+    """Return whether any of these forecasts shows that an earlier restart of a slave has ended tasks."""
+    return any(forecast.has_destroyed for forecast in expected.values())

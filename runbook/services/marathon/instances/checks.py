@@ -36,10 +36,10 @@ from runbook.services.common.links import check_routes
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.daemon import stalls
-from runbook.services.marathon.daemon.framework import FrameworkStanding
-from runbook.services.marathon.daemon.log_causes import NEW_FRAMEWORK_ID
-from runbook.services.marathon.daemon.steps import flag_source, place_of
+from runbook.services.marathon.instances import stalls
+from runbook.services.marathon.instances.framework import FrameworkStanding
+from runbook.services.marathon.instances.log_causes import NEW_FRAMEWORK_ID
+from runbook.services.marathon.instances.steps import flag_source, place_of
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.election import address_of
 from runbook.services.mesos.master.checks import MasterEnsemble

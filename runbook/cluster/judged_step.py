@@ -14,9 +14,8 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.probing import plan_alone, plan_step
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.step import ANYTHING, Step
+from runbook.remote.gates.approval import UPGRADE
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.steps import ConfiguredDaemon
-from runbook.services.versions.routes import UPGRADE
 from runbook.steps import CommandService, Service
 from runbook.steps.services import interrupts
 
@@ -45,11 +44,8 @@ class JudgedStep(Restartable):
         """Replace `judge` by a copy that plans a restart on request, and accepts the flags that `step` watches."""
         if isinstance(self.judge, Service | CommandService):
             self.judge = replace(self.judge, restart_if_newer=(*self.judge.restart_if_newer, _REQUEST))
-        if isinstance(self.judge, ConfiguredDaemon):  # a flag whose file the step watches is not foreign to it
-            directory = self.judge.flags.directory
-            files = sorted(path for path in self.step.activates if path.rpartition("/")[0] == directory)
-            names = {path.rpartition("/")[2].removeprefix("?") for path in files}
-            self.judge = replace(self.judge, allowed=self.judge.allowed | names, watched=tuple(files))
+        if isinstance(self.judge, Service):
+            self.judge = self.judge.watching(self.step.activates)
 
     @property
     def label(self) -> str:

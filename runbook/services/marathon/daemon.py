@@ -1,0 +1,203 @@
+"""Marathon as a `Daemon`: install, configure and restart its instances one at a time, the leader last."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from runbook.cluster.daemon import Comparison, Daemon
+from runbook.cluster.judged_step import JudgedStep
+from runbook.errors import RunbookError
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.restartable import Restartable
+from runbook.remote.engine.step import Step
+from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
+from runbook.services.common.daemon.drift import OwnUnit
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.refusals import steps_by_host
+from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
+from runbook.services.common.http.client import Timeouts
+from runbook.services.marathon.apps import next_start
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.instances import checks, stalls, steps
+from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.model import MarathonTask
+from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.flags import flag_source as mesos_flags
+from runbook.services.versions.inventory import Inventory
+from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
+from runbook.services.versions.steps import MarathonPackage
+from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_flags
+from runbook.steps import CommandService, Rpm, Service, saved
+
+
+class MarathonDaemon(Daemon):
+    """The instances of Marathon. It is also the engine's `Scheduler`."""
+
+    role = "marathon"
+    patience = 90.0
+    checks_each_turn = True
+
+    def __init__(self, hosts: Hosts) -> None:
+        super().__init__(hosts)
+        self._renamable: Sequence[str] = ()  # the hosts whose hostname `start` writes
+
+    def install(self) -> ApplyResult:
+        """Install the RPM. If it replaces another version while instances run, each host restarts in its turn."""
+        if upgrades_daemons(review_route(self.hosts.whole_site(), self.role), self.role):
+            return self.start(upgrade=True)
+
+        def installation(host: HostParameters) -> list[Step]:
+            step = self._build_package_step(host)
+            return [*saved.java(self.site), *saved.dependencies(self.site, step.package, step.version), step]
+
+        file = steps.install(self.site, needs_file=False).file
+        return self.hosts.apply(installation, name=f"rpm -ivh {file.name}", deadline=UPLOAD_DEADLINE)
+
+    def service(self, host: HostParameters) -> Restartable:
+        return steps.service(self.site.on(host), host)
+
+    def start(self, upgrade: bool = False) -> ApplyResult:
+        """Configure, and start or restart the instances. With `upgrade`, each host first gets the declared package."""
+        selected = [host.name for host in self.hosts.managed().selected()]
+        self._renamable = [name for name in selected if "hostname" not in found_flags(self.site, name, "marathon")]
+        start_steps = partial(self._build_start_steps, upgrade=upgrade, awaiting=awaiting_mesos(self.hosts))
+        if self.hosts.mode is Mode.APPLY:
+            self._restart_stalled()
+        deadline = UPLOAD_DEADLINE if upgrade else DEADLINE
+        return self.roll_out(self._bind_host_flags(start_steps), "service marathon start", deadline)
+
+    def _restart_stalled(self) -> None:
+        """Restart all stalled instances at once: while one of them is left, no restarted instance may find a leader."""
+        if stalled := stalls.stalled_hosts(self.hosts):
+            start_steps = self._bind_host_flags(self._build_start_steps)
+            self.hosts.only(*stalled).apply(start_steps, name="restart stalled instances", confirms=False)
+
+    def _bind_host_flags(
+        self, start: Callable[[HostParameters, Flags], Sequence[Step]]
+    ) -> Callable[[HostParameters], Sequence[Step]]:
+        """Read Marathon's flags on all its hosts. Return a function that gives `start(host, flags)`, or a refusal."""
+        masters = mesos_flags(MASTER, self.site)
+        return steps_by_host(steps.flag_source(self.site), self.hosts, start, {"mesos_master": masters})
+
+    def _build_package_step(self, member: HostParameters) -> Rpm:
+        """Return the step that installs a host's RPM. An upgrade requires that the leader comes last."""
+
+        def leader_last(host: str, _: Change) -> Sequence[Precondition]:
+            return [Precondition(f"{host} does not lead older instances", lambda: self._check_upgrade_order(host))]
+
+        order = UpgradeOrder(self.site, self.role, self.hosts, leader_last)
+        return steps.install(self.site.on(member), order, needs_file=False)
+
+    def _check_upgrade_order(self, host: str) -> CheckOutcome:
+        """Check that `host` is a standby, or the last instance to upgrade.
+
+        The first new instance that leads may migrate the state, so no older one may be left by then.
+        """
+        others = {name: versions for name, versions in Inventory.ask(self.hosts).hosts.items() if name != host}
+        current = ("", self.site.on(host).marathon.version)
+        older = [name for name, versions in others.items() if versions.in_effect("marathon") not in current]
+        instances = self.ask_instances()
+        if older and instances.may_lead(host):
+            text = f"{host} may lead, and {', '.join(older)} must be upgraded first"
+            return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
+        return CheckOutcome(True, "it is a standby, or the last instance")
+
+    def _build_start_steps(
+        self, host: HostParameters, flags: Flags, upgrade: bool = False, awaiting: Collection[str] = ()
+    ) -> Sequence[Step]:
+        """Return the steps that configure and start one instance, after that of its package in an upgrade or a plan.
+
+        `awaiting`: the hosts whose package of Mesos is still to be replaced.
+        """
+        installation: list[Step] = []
+        if upgrade:
+            installation.append(OwnUnit(flags.source))
+        if upgrade or self.hosts.mode is Mode.PLAN:  # a plan foresees the files and the start of a pending package
+            installation.append(self._build_package_step(host))
+        start = steps.start_steps(self.site, host, flags, self.hosts, awaits_mesos=host.name in awaiting)
+        return (*installation, *start)
+
+    def site_with_reverted(self) -> Site:
+        members = self.hosts.selected()
+        flags = [
+            RevertibleFlags(
+                self.site,
+                host,
+                steps.flag_source(self.site.on(host)),
+                left_to_others=self.site.marathon.allowed_flags,
+                daemon=self.service(host),
+            )
+            for host in members
+        ]
+        return with_reverted(self.site, members, "marathon", flags)
+
+    def list_comparisons(self) -> Iterator[Comparison]:
+        source, start_steps = steps.flag_source(self.site), partial(steps.start_steps, self.site)
+        yield "4.1", lambda: self.hosts.apply(lambda host: [steps.install(self.site.on(host), needs_file=False)])
+        yield "4.2", lambda: self.hosts.apply(steps_by_host(source, self.hosts, start_steps))
+
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        """Wrap `step` in the guards of Marathon's chapter, plus the check that the others can spare this host."""
+        judge = steps.service(self.site, host, self.hosts)
+
+        def guard(name: str, change: Change) -> Sequence[Precondition]:
+            spared = Precondition(f"the cluster can do without {name}", partial(self.can_spare, host))
+            return (*judge.preconditions(name, change), spared)
+
+        return JudgedStep(step, replace(judge, running=step.running, guard=guard))
+
+    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        """Wrap `step` in the guards of Marathon's package; it is refused if it differs from the parameters."""
+        declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.hosts)
+        # A judge installs nothing, so it needs no file.
+        judge = MarathonPackage(declared.package, declared.version, Path("none.rpm"), "0" * 64, order=order)
+        return JudgedStep(step, judge, refusal=self._refuse_other_package(host, "marathon", name, version))
+
+    def ask_instances(self) -> Instances:
+        """Return the state of all instances. In plan mode, ZooKeeper is asked only if an instance answers."""
+        return Instances.ask(self.site, ask_zookeeper=self.hosts.mode is not Mode.PLAN)
+
+    def _ask_during_restart(self) -> Instances:
+        return Instances.ask(self.site, renamable=self._renamable)
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return self.ask_instances().order(hosts)
+
+    def never_ran(self) -> bool:
+        return steps.no_instance_ran(self.hosts)
+
+    def can_spare(self, host: HostParameters) -> CheckOutcome:
+        return checks.can_spare(self.hosts, host, self._ask_during_restart())
+
+    def can_rejoin(self, host: HostParameters) -> CheckOutcome:
+        return checks.can_rejoin(self.site, host.name, self.hosts)
+
+    def works(self, host: HostParameters) -> CheckOutcome:
+        return self._ask_during_restart().is_back(host.name)
+
+    def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
+        return self._ask_during_restart().are_back(hosts)
+
+    def is_complete(self) -> CheckOutcome:
+        return Instances.ask(self.site).complete()
+
+    def count_tasks(self) -> Mapping[str, int]:
+        """Return the number of live tasks by app; empty if Marathon is absent or does not answer."""
+        if not self.hosts:
+            return {}
+        try:
+            with Marathon.of(self.site, timeouts=Timeouts(connect=2.0, read=5.0, whole=10.0)) as client:
+                return Counter(task.app for task in map(MarathonTask.of, client.tasks()) if task.may_run)
+        except RunbookError:
+            return {}
+
+    def require_successors(self, host: str, change: Change) -> None:
+        next_start.require_successors(self.site, host, change)

@@ -1,0 +1,131 @@
+"""The masters as a `Daemon`: start and restart them one at a time, the leader last."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+
+from IPython.display import display
+
+from runbook._util.concurrency import poll
+from runbook.cluster.daemon import Comparison
+from runbook.cluster.judged_step import JudgedStep
+from runbook.errors import RunbookError
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Step
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
+from runbook.services.common.daemon.drift import OwnUnit
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.refusals import steps_by_host
+from runbook.services.common.sections import unavailable
+from runbook.services.mesos.configuration import HostSettings
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.mesos.master import guards, steps
+from runbook.services.mesos.master.checks import MasterEnsemble, no_master_ran
+from runbook.services.mesos.packaged import MesosDaemon, without_roles
+from runbook.services.mesos.steps import install
+from runbook.services.versions.order import UpgradeOrder
+from runbook.site import HostParameters
+from runbook.steps import CommandService, Service
+
+FAILOVER = 30.0
+"""Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
+
+
+class MasterDaemon(MesosDaemon):
+    """mesos-master. Its steps have the quorum as their precondition (`guards`)."""
+
+    role = "mesos_master"
+    program = MASTER
+
+    @property
+    def _allowed_flags(self) -> Collection[str]:
+        return self.site.mesos.master.allowed_flags
+
+    def write_flags(self, section: str, name: str) -> ApplyResult:
+        """Plan or write the flags of a section on each master. No master is restarted."""
+        return self.hosts.apply(
+            self._bind_host_flags(self._select_settings(section)),
+            name=name,
+            read_by=lambda host: [steps.master_service(self.site, host=host)],
+        )
+
+    def start(self, upgrade: bool = False) -> ApplyResult:
+        start_steps = partial(self._build_start_steps, leaderless=self._stays_leaderless(), upgrade=upgrade)
+        return self.roll_out(self._bind_host_flags(start_steps), "service mesos-master start")
+
+    def list_comparisons(self) -> Iterator[Comparison]:
+        def compare(settings: HostSettings) -> ApplyResult:
+            return self.hosts.apply(steps_by_host(flag_source(MASTER, self.site), self.hosts, settings))
+
+        yield "2.1", self._compare_package
+        for section in steps.SECTIONS:
+            yield section, partial(compare, self._select_settings(section))
+        yield "2.2.6", partial(compare, partial(steps.master_start, self.site))
+
+    def _select_settings(self, section: str) -> HostSettings:
+        return partial(steps.master_settings, self.site, names=steps.SECTIONS[section])
+
+    def _bind_host_flags(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
+        """Read the masters' flags. Return a function that gives the steps of `settings` for a host, or a refusal."""
+        slaves = flag_source(SLAVE, self.site)
+        return steps_by_host(flag_source(MASTER, self.site), self.hosts, settings, {"mesos_slave": slaves})
+
+    def _stays_leaderless(self) -> bool:
+        """Return whether it is certain that no master leads. Mode apply first waits `FAILOVER` s for an election.
+
+        If the masters cannot be asked, display the error and return False.
+        """
+        mode = self.hosts.mode
+        try:
+            ensemble = poll(
+                lambda: MasterEnsemble.ask(self.site, self.hosts),
+                until=lambda ensemble: not ensemble.may_be_electing,
+                seconds=FAILOVER if mode is Mode.APPLY else 0.0,
+            )
+            return ensemble.leaderless
+        except RunbookError as error:
+            display(replace(unavailable(mode, error), caption="the current leader, which is restarted last"))
+            return False
+
+    def _build_start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
+        """Return the steps that start a master; in an upgrade or a plan, also those of its package and settings."""
+        site = self.site.on(host)
+        includes_setup = upgrade or self.hosts.mode is Mode.PLAN  # a plan has restarts for pending changes
+        installation: list[Step] = []
+        if upgrade:
+            installation.append(OwnUnit(flags.source))
+        if includes_setup:
+            can_spare = guards.MasterGuard(site, lambda *_: (), self.hosts, leaderless)  # the settings follow later
+            installation += install(site, UpgradeOrder(site, self.role, self.hosts, can_spare))
+        start = steps.master_start(
+            site, host, flags, hosts=self.hosts, leaderless=leaderless, configures=includes_setup
+        )
+        return (*installation, *start)
+
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+        """Wrap `step` in the guards of a master's start or, if it is not to run, of its permanent stop."""
+        if step.running:
+            return JudgedStep(step, steps.master_service(self.site, hosts=self.hosts, host=host))
+        return JudgedStep(step, self._pick_service(steps.without_master(without_roles(host), self.site)))
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return MasterEnsemble.ask(self.site, self.hosts).order(hosts)
+
+    def never_ran(self) -> bool:
+        return no_master_ran(self.hosts)
+
+    def can_spare(self, host: HostParameters) -> CheckOutcome:
+        return guards.with_votes(self.site, MasterEnsemble.ask(self.site), self.hosts).can_spare(host.name)
+
+    def can_rejoin(self, host: HostParameters) -> CheckOutcome:
+        return guards.can_rejoin(self.site, host.name, self.hosts)
+
+    def works(self, host: HostParameters) -> CheckOutcome:
+        """Check that the master of a host has its log replica online."""
+        return MasterEnsemble.ask(self.site).is_back(host.name)
+
+    def is_complete(self) -> CheckOutcome:
+        return MasterEnsemble.ask(self.site).complete()

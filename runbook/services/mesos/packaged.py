@@ -1,0 +1,80 @@
+"""What the `Daemon` of the masters and that of the slaves have in common: one package, and one kind of flags."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from runbook.cluster.daemon import Daemon
+from runbook.cluster.judged_step import JudgedStep
+from runbook.remote.engine.restartable import Restartable
+from runbook.remote.engine.step import Step
+from runbook.remote.results import ApplyResult
+from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
+from runbook.services.mesos import configuration
+from runbook.services.mesos.flags import flag_source
+from runbook.services.mesos.steps import install
+from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
+from runbook.services.versions.steps import MesosPackage, keep_setup
+from runbook.site import HostParameters, Site
+from runbook.steps import Service
+
+
+class MesosDaemon(Daemon):
+    """mesos-master or mesos-slave: that is its `program`."""
+
+    program: ClassVar[str]
+
+    @property
+    @abstractmethod
+    def _allowed_flags(self) -> Collection[str]:
+        """The flags that the parameters leave to others."""
+
+    @abstractmethod
+    def start(self, upgrade: bool = False) -> ApplyResult:
+        """Configure, and start or restart the daemons. With `upgrade`, each host first gets the declared package."""
+
+    def install(self) -> ApplyResult:
+        """Install the package. If it replaces another version while daemons run, each host restarts in its turn."""
+        if upgrades_daemons(review_route(self.hosts.whole_site(), self.role), self.role):
+            return self.start(upgrade=True)
+        order = UpgradeOrder(self.site, self.role, self.hosts)
+        command = "rpm -Uvh" if self.site.saved_software else "yum install"
+        name = f"{command} {self.site.mesos.package}"
+        return self.hosts.apply(lambda host: install(self.site.on(host), order), name=name)
+
+    def _compare_package(self) -> ApplyResult:
+        return self.hosts.apply(lambda host: install(self.site.on(host)))
+
+    def service(self, host: HostParameters) -> Restartable:
+        return configuration.daemon(self.site.on(host), self.program, host)
+
+    def site_with_reverted(self) -> Site:
+        members = self.hosts.selected()
+        flags = [
+            RevertibleFlags(
+                self.site,
+                host,
+                flag_source(self.program, self.site.on(host)),
+                left_to_others=self._allowed_flags,
+                daemon=self.service(host),
+            )
+            for host in members
+        ]
+        return with_reverted(self.site, members, self.role, flags)
+
+    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+        """Wrap `step` in the guards of the package of Mesos; it is refused if it differs from the parameters."""
+        steps = install(self.site.on(host), UpgradeOrder(self.site, self.role, self.hosts))
+        judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
+        return JudgedStep(step, judge, keep_setup(judge.name), self._refuse_other_package(host, "mesos", name, version))
+
+    def _pick_service(self, steps: Sequence[Step]) -> Step:
+        """Return the service among a chapter's steps, or else the first step, which has the refusal."""
+        return next((step for step in steps if isinstance(step, Service) and step.name == self.program), steps[0])
+
+
+def without_roles(host: HostParameters) -> HostParameters:
+    return host.model_copy(update={"roles": ()})
