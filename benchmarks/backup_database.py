@@ -25,7 +25,7 @@ from benchmarks import backups, lab, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account, MySqlSession
 from runbook.services.mysql.host import DataHost

@@ -24,7 +24,7 @@ from rich.console import Console
 from benchmarks import measure, report
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
-from runbook.facts.lines import facts
+from runbook.hosts.facts.lines import facts
 from runbook.store import Backup, Identities, Store
 
 ROUNDS = click.option(

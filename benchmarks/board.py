@@ -26,13 +26,13 @@ from benchmarks.fleet import BenchmarkError
 from benchmarks.mesos_tables import big_state
 from benchmarks.report import Sheet
 from runbook._util.concurrency import poll
+from runbook.engine.modes import Mode
 from runbook.pages.board.connections import Sources
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.page import BoardPage
 from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MarathonState, MesosState
 from runbook.pages.session import ActionSession
-from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer
 from runbook.services.mesos.model import decode_state
 from runbook.site import Site

@@ -23,7 +23,7 @@ from benchmarks.tools import all_tools
 from rehearsal import Lab, Node
 from rehearsal.directory import site_file
 from runbook._util.concurrency import poll
-from runbook.remote.engine.step import Step
+from runbook.engine.step import Step
 from runbook.services.zookeeper.client import four_letter_word
 
 Fault = Callable[[Lab], AbstractContextManager[None]]

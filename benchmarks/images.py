@@ -27,9 +27,9 @@ from benchmarks.report import Sheet
 from benchmarks.tools import all_tools
 from rehearsal.directory import site_file
 from runbook._util.hashing import file_sha256, sha256
+from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import RunbookError
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Mode
 from runbook.services.docker import steps
 from runbook.site import Site
 from runbook.steps.images import Image, archived_id

@@ -26,10 +26,10 @@ from benchmarks import report
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
 from runbook._util.hashing import sha256
+from runbook.engine.modes import Mode
 from runbook.records import closing, files, index, journal, record, record_json, statement
 from runbook.records.journal import Entry
 from runbook.records.record import RECORD, SEAL
-from runbook.remote.modes import Mode
 from runbook.signing.envelope import Envelope
 from runbook.site import Site
 

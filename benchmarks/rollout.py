@@ -32,12 +32,12 @@ from benchmarks.report import Sheet
 from benchmarks.tools import all_tools
 from benchmarks.tracing import HostWork, traced
 from rehearsal.directory import site_file
-from runbook.facts.host import batches_of
+from runbook.engine.applying.fetching import script_of
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
+from runbook.hosts.facts.host import batches_of
 from runbook.records import journal
-from runbook.remote.engine.fetching import script_of
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.rollout.notebooks import notebooks_in
+from runbook.run.rollout.notebooks import notebooks_in
 from runbook.steps import Absent, Directory, File, Service
 from runbook.views import svg
 

@@ -8,8 +8,8 @@ import sys
 
 from benchmarks.fleet import Fleet
 from benchmarks.workload import keep_state_in, steps_of
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
 from runbook.site import Site
 
 

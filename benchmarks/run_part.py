@@ -9,9 +9,9 @@ import sys
 import time
 from pathlib import Path
 
+from runbook.engine.hosts import Hosts
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.store import Recipients, Store
 

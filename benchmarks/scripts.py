@@ -7,16 +7,16 @@ from typing import Any
 
 from benchmarks.fleet import VERSION, BenchmarkError, Fleet
 from benchmarks.workload import steps_of
-from runbook.facts import Found, HostFacts, Missing
-from runbook.facts.fact import Fact, FactAnswer
-from runbook.facts.host import batches_of
-from runbook.facts.system import HostPlatform, Platform
-from runbook.facts.units import Unit, UnitState
-from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.fetching import script_of
-from runbook.remote.engine.probing import ProbedState
-from runbook.remote.engine.step import Step
-from runbook.remote.ssh.shell import Piece, compose, quote
+from runbook.engine.applying.fetching import script_of
+from runbook.engine.probing import ProbedState
+from runbook.engine.step import Step
+from runbook.hosts.facts import Found, HostFacts, Missing
+from runbook.hosts.facts.fact import Fact, FactAnswer
+from runbook.hosts.facts.host import batches_of
+from runbook.hosts.facts.system import HostPlatform, Platform
+from runbook.hosts.facts.units import Unit, UnitState
+from runbook.hosts.facts.yum import Offer, OfferedPackage
+from runbook.hosts.ssh.shell import Piece, compose, quote
 from runbook.steps import File, Package
 
 MARKER = "runbook-benchmark"

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import Any
 
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
-from runbook.remote import hosts
-from runbook.remote.engine.step import Step
-from runbook.remote.ssh import session, state_directory
-from runbook.remote.ssh.heartbeat import Watchdog
-from runbook.remote.ssh.shell import quote
+from runbook.engine import hosts
+from runbook.engine.step import Step
+from runbook.hosts.ssh import session, state_directory
+from runbook.hosts.ssh.heartbeat import Watchdog
+from runbook.hosts.ssh.shell import quote
 from runbook.steps import File, Package, Service
 
 

@@ -28,10 +28,10 @@ from sphinx.pycode import ModuleAnalyzer
 import runbook.steps
 from docs import json_schema, versions
 from runbook import cli
-from runbook.causes import Area
-from runbook.causes.catalogue import causes_of
-from runbook.causes.cause import in_general
-from runbook.remote.engine.step import Step
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.catalogue import causes_of
+from runbook.cluster.causes.cause import in_general
+from runbook.engine.step import Step
 from runbook.services.common.daemon.costs import COSTS, Cost, CostRow
 from runbook.site import editor_schema, schema, values
 from runbook.site.roles import ROLES

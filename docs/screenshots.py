@@ -28,7 +28,7 @@ from docs.example import EXAMPLE
 from runbook._util.concurrency import poll
 from runbook._util.paths import upwards
 from runbook.records import record
-from runbook.workspace import settings
+from runbook.run.workspace import settings
 
 DOCS = Path(__file__).parent
 PATIENCE = 300_000

@@ -17,47 +17,45 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from runbook.chapter import Chapter as Chapter
-    from runbook.chapter import section as section
+    from runbook.engine.change import Change as Change
+    from runbook.engine.changing import begin_change as begin_change
+    from runbook.engine.checks import CheckOutcome as CheckOutcome
+    from runbook.engine.checks import CheckResult as CheckResult
+    from runbook.engine.checks import Precondition as Precondition
+    from runbook.engine.diff import Differences as Differences
+    from runbook.engine.fact_step import FactStateStep as FactStateStep
+    from runbook.engine.fact_step import FactStep as FactStep
+    from runbook.engine.gates.request import GateRequest as GateRequest
+    from runbook.engine.hosts import Hosts as Hosts
+    from runbook.engine.modes import Mode as Mode
+    from runbook.engine.results import ApplyResult as ApplyResult
+    from runbook.engine.step import StateStep as StateStep
+    from runbook.engine.step import Step as Step
     from runbook.errors import RunbookError as RunbookError
     from runbook.errors import StepFailed as StepFailed
     from runbook.events import Note as Note
     from runbook.events import emit_note as emit_note
-    from runbook.facts.containers import InspectedContainer as InspectedContainer
-    from runbook.facts.disks import Disk as Disk
-    from runbook.facts.fact import Fetched as Fetched
-    from runbook.facts.fact import Found as Found
-    from runbook.facts.fact import Missing as Missing
-    from runbook.facts.fact import SingleFact as SingleFact
-    from runbook.facts.fact import Unknown as Unknown
-    from runbook.facts.files import DirectoryEntries as DirectoryEntries
-    from runbook.facts.files import FileText as FileText
-    from runbook.facts.files import PathStatus as PathStatus
-    from runbook.facts.host import HostFacts as HostFacts
-    from runbook.facts.lines import facts as facts
-    from runbook.facts.listeners import ListeningSockets as ListeningSockets
-    from runbook.facts.packages import InstalledPackage as InstalledPackage
-    from runbook.facts.units import Unit as Unit
-    from runbook.findings import Finding as Finding
-    from runbook.findings import Findings as Findings
+    from runbook.hosts.facts.containers import InspectedContainer as InspectedContainer
+    from runbook.hosts.facts.disks import Disk as Disk
+    from runbook.hosts.facts.fact import Fetched as Fetched
+    from runbook.hosts.facts.fact import Found as Found
+    from runbook.hosts.facts.fact import Missing as Missing
+    from runbook.hosts.facts.fact import SingleFact as SingleFact
+    from runbook.hosts.facts.fact import Unknown as Unknown
+    from runbook.hosts.facts.files import DirectoryEntries as DirectoryEntries
+    from runbook.hosts.facts.files import FileText as FileText
+    from runbook.hosts.facts.files import PathStatus as PathStatus
+    from runbook.hosts.facts.host import HostFacts as HostFacts
+    from runbook.hosts.facts.lines import facts as facts
+    from runbook.hosts.facts.listeners import ListeningSockets as ListeningSockets
+    from runbook.hosts.facts.packages import InstalledPackage as InstalledPackage
+    from runbook.hosts.facts.units import Unit as Unit
+    from runbook.hosts.ssh.shell import quote as quote
     from runbook.operations.arguments import Validation as Validation
     from runbook.operations.operation import Operation as Operation
     from runbook.records.conclusion import Conclusion as Conclusion
-    from runbook.remote.changing import begin_change as begin_change
-    from runbook.remote.checks import CheckOutcome as CheckOutcome
-    from runbook.remote.checks import CheckResult as CheckResult
-    from runbook.remote.checks import Precondition as Precondition
-    from runbook.remote.diff import Differences as Differences
-    from runbook.remote.engine.change import Change as Change
-    from runbook.remote.engine.fact_step import FactStateStep as FactStateStep
-    from runbook.remote.engine.fact_step import FactStep as FactStep
-    from runbook.remote.engine.step import StateStep as StateStep
-    from runbook.remote.engine.step import Step as Step
-    from runbook.remote.gates.request import GateRequest as GateRequest
-    from runbook.remote.hosts import Hosts as Hosts
-    from runbook.remote.modes import Mode as Mode
-    from runbook.remote.results import ApplyResult as ApplyResult
-    from runbook.remote.ssh.shell import quote as quote
+    from runbook.run.chapter import Chapter as Chapter
+    from runbook.run.chapter import section as section
     from runbook.secrets import SecretReference as SecretReference
     from runbook.site import Site as Site
     from runbook.site.arguments import HostNames as HostNames
@@ -73,6 +71,8 @@ if TYPE_CHECKING:
     from runbook.steps import Service as Service
     from runbook.steps.api import ApiStep as ApiStep
     from runbook.steps.containers import Container as Container
+    from runbook.views.findings import Finding as Finding
+    from runbook.views.findings import Findings as Findings
     from runbook.views.tables import Table as Table
 
 __version__ = "0.8.0"
@@ -81,32 +81,33 @@ if sys.platform == "win32":  # every command would end with a traceback, for lac
     sys.exit("runbook does not run on Windows: install it on Linux, for instance in WSL 2")
 
 _PUBLIC = {
-    "chapter": ("Chapter", "section"),
+    "run.chapter": ("Chapter", "section"),
     "errors": ("RunbookError", "StepFailed"),
     "events": ("Note", "emit_note"),
-    "facts.containers": ("InspectedContainer",),
-    "facts.disks": ("Disk",),
-    "facts.fact": ("Fetched", "Found", "Missing", "SingleFact", "Unknown"),
-    "facts.files": ("DirectoryEntries", "FileText", "PathStatus"),
-    "facts.host": ("HostFacts",),
-    "facts.listeners": ("ListeningSockets",),
-    "facts.packages": ("InstalledPackage",),
-    "facts.units": ("Unit",),
-    "findings": ("Finding", "Findings"),
+    "hosts.facts.containers": ("InspectedContainer",),
+    "hosts.facts.disks": ("Disk",),
+    "hosts.facts.fact": ("Fetched", "Found", "Missing", "SingleFact", "Unknown"),
+    "hosts.facts.files": ("DirectoryEntries", "FileText", "PathStatus"),
+    "hosts.facts.host": ("HostFacts",),
+    "hosts.facts.listeners": ("ListeningSockets",),
+    "hosts.facts.packages": ("InstalledPackage",),
+    "hosts.facts.units": ("Unit",),
+    "views.findings": ("Finding", "Findings"),
     "operations.arguments": ("Validation",),
     "operations.operation": ("Operation",),
     "records.conclusion": ("Conclusion",),
-    "remote.changing": ("begin_change",),
-    "remote.checks": ("CheckOutcome", "CheckResult", "Precondition"),
-    "remote.diff": ("Differences",),
-    "remote.gates.request": ("GateRequest",),
-    "remote.hosts": ("Hosts",),
-    "remote.modes": ("Mode",),
-    "remote.results": ("ApplyResult",),
-    "remote.ssh.shell": ("facts", "quote"),
-    "remote.engine.change": ("Change",),
-    "remote.engine.fact_step": ("FactStateStep", "FactStep"),
-    "remote.engine.step": ("StateStep", "Step"),
+    "engine.changing": ("begin_change",),
+    "engine.checks": ("CheckOutcome", "CheckResult", "Precondition"),
+    "engine.diff": ("Differences",),
+    "engine.gates.request": ("GateRequest",),
+    "engine.hosts": ("Hosts",),
+    "engine.modes": ("Mode",),
+    "engine.results": ("ApplyResult",),
+    "hosts.facts.lines": ("facts",),
+    "hosts.ssh.shell": ("quote",),
+    "engine.change": ("Change",),
+    "engine.fact_step": ("FactStateStep", "FactStep"),
+    "engine.step": ("StateStep", "Step"),
     "secrets": ("SecretReference",),
     "site": ("Site",),
     "site.arguments": ("HostNames", "OperationArguments"),

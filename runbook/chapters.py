@@ -10,8 +10,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from runbook.chapter import Chapter
-    from runbook.live.panels import Panel, PanelName
     from runbook.operations.backup.restoring import Restore as Restore
     from runbook.operations.backup.saving import BackUp as BackUp
     from runbook.operations.backup.saving import ProveBackup as ProveBackup
@@ -23,22 +21,24 @@ if TYPE_CHECKING:
     from runbook.operations.export_apps import ExportApps as ExportApps
     from runbook.operations.members import ChangeMembers as ChangeMembers
     from runbook.operations.move_registry import MoveRegistry as MoveRegistry
+    from runbook.overview.chapter import Overview as Overview
     from runbook.pages.board import ClusterBoard as ClusterBoard
     from runbook.pages.console import RegistryConsole as RegistryConsole
-    from runbook.rollout.notebooks import Notebook
+    from runbook.run.chapter import Chapter
+    from runbook.run.live.panels import Panel, PanelName
+    from runbook.run.rollout.notebooks import Notebook
     from runbook.services.docker.chapter import DockerHosts as DockerHosts
     from runbook.services.marathon.chapter import MarathonChapter as MarathonChapter
     from runbook.services.mesos.master.chapter import MesosMasters as MesosMasters
     from runbook.services.mesos.slave.chapter import MesosSlaves as MesosSlaves
     from runbook.services.mysql.chapter import MySql as MySql
-    from runbook.services.overview.chapter import Overview as Overview
     from runbook.services.registry.chapter import RegistryChapter as RegistryChapter
     from runbook.services.registry_web.chapter import RegistryWeb as RegistryWeb
     from runbook.services.zookeeper.chapter import ZooKeeper as ZooKeeper
     from runbook.site import Site
 
 MODULES: Mapping[str, str] = {
-    "Overview": "runbook.services.overview.chapter",
+    "Overview": "runbook.overview.chapter",
     "ZooKeeper": "runbook.services.zookeeper.chapter",
     "MesosMasters": "runbook.services.mesos.master.chapter",
     "MesosSlaves": "runbook.services.mesos.slave.chapter",
@@ -77,8 +77,8 @@ def validate_arguments(notebook: Notebook, site: Site, given: Mapping[str, Any])
 
     An operation of the user's own is left to `rollout.own_code`.
     """
-    from runbook.rollout.notebooks import Notebook
-    from runbook.workspace.layout import FILES
+    from runbook.run.rollout.notebooks import Notebook
+    from runbook.run.workspace.layout import FILES
 
     if (kind := operation(notebook.number)) is not None:
         # A customised notebook may have further parameters, which only its own cells use.
@@ -97,7 +97,7 @@ def __getattr__(name: str) -> Any:
     """Import and return the chapter class of this name, and set `LivePanels.create`. Raises AttributeError."""
     if name not in MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from runbook.live.panels import LivePanels
+    from runbook.run.live.panels import LivePanels
 
     LivePanels.create = _create_embedded_panel  # the chapters of the services may not import the pages
     return getattr(importlib.import_module(MODULES[name]), name)

@@ -18,7 +18,7 @@ from docs import example
 from docs.transcripts.page import Page
 from rehearsal import Lab
 from rehearsal.waiting import until
-from runbook.services.overview.status import ClusterStatus
+from runbook.overview.status import ClusterStatus
 from runbook.site import Site
 from runbook.steps.json_file import merge_patch
 

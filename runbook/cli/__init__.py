@@ -22,8 +22,8 @@ from runbook._util.stdio import VISIBLE, accept_any_text
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
-from runbook.remote.ssh import passwords
-from runbook.rollout.startup import skip_iri_grammar
+from runbook.hosts.ssh import passwords
+from runbook.run.rollout.startup import skip_iri_grammar
 
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from runbook import settings
 from runbook._util.wording import first
 from runbook.cli.common import FILE, json_option, print_json, print_lines, print_table, ssh_config_option, telling_waits
 from runbook.cli.path_types import STORE
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError, SecretError
+from runbook.site import settings
 from runbook.views.lines import Line, paragraphs
 
 if TYPE_CHECKING:
@@ -94,8 +94,8 @@ def adopt(
     from runbook.operations.adopt import adopt as read
     from runbook.operations.adopt.nightly import NightlyOptions
     from runbook.operations.adopt.summary import details, summary
+    from runbook.run.workspace import private
     from runbook.secrets import redact_data
-    from runbook.workspace import private
 
     if os.path.lexists(output):
         raise RunbookError(f"{output}: the file exists", "choose another --to")
@@ -174,7 +174,7 @@ def _plan_schema_file(output: Path) -> dict[Path, str]:
 
 def _build_closing_lines(adoption: Adoption, output: Path, command: str) -> list[Line]:
     """Return the last lines to print: the files written, a warning to copy a backup key, and the next command."""
-    from runbook.workspace import private
+    from runbook.run.workspace import private
 
     lines = [Line(f"The comments in {output} have every service and finding in full.")]
     if names := [path.name for path in adoption.private_files]:

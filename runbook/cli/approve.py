@@ -29,9 +29,9 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     """
     import pandas as pd
 
+    from runbook.engine.gates.cost import GateCost
+    from runbook.engine.gates.cost_text import CostText
     from runbook.records.approvals import SHORTEST, PendingApproval, command
-    from runbook.remote.gates.cost import GateCost
-    from runbook.remote.gates.cost_text import CostText
     from runbook.views.tables import folded
 
     if plan is not None and len(plan) < SHORTEST:

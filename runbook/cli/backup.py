@@ -93,7 +93,7 @@ def _list_argument_names(operation: str) -> set[str]:
 def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
     from runbook._util.paths import upwards
-    from runbook.rollout.start import server_for
+    from runbook.run.rollout.start import server_for
 
     notebooks = options["notebooks"] or upwards("notebooks")
     # The validation takes seconds to import the operation. Meanwhile the server imports it for the kernel.

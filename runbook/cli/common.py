@@ -121,7 +121,7 @@ def showing_progress() -> Iterator[None]:
 
 def telling_waits() -> Reminder:
     """Return a context manager that prints on standard error which host a long block is waiting for."""
-    from runbook.remote.trace import describe_wait
+    from runbook.hosts.trace import describe_wait
 
     return Reminder(describe_wait, _print_reminder)
 

@@ -25,7 +25,7 @@ def images_save(site: Path, names: tuple[str, ...], no_pull: bool) -> None:
     archive that already matches its SHA-256 in SITE is left alone. Checksums that SITE lacks are printed last; copy
     them into its section `images`.
     """
-    from runbook import images
+    from runbook.operations import images
     from runbook.site import Site
 
     saved = []

@@ -32,9 +32,9 @@ def console(site: Path, bind: str, port: int, mode: str, reason: str | None = No
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
+    from runbook.engine.modes import Mode
     from runbook.pages import server
     from runbook.pages.console.served import CONSOLE
-    from runbook.remote.modes import Mode
 
     server.serve(CONSOLE, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "")
 
@@ -49,9 +49,9 @@ def board(site: Path, bind: str, port: int, mode: str, language: str, reason: st
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
+    from runbook.engine.modes import Mode
     from runbook.pages import server
     from runbook.pages.board.served import BOARD
-    from runbook.remote.modes import Mode
 
     server.serve(
         BOARD, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "", language=language

@@ -57,7 +57,7 @@ def _warn_if_missing(ctx: click.Context, parameter: click.Parameter, outputs: Pa
 
 def _parse_outcome(text: str) -> str:
     """Return the outcome that a text names, in any case and with - or _ for a blank. Raises BadParameter."""
-    from runbook.outcomes import INTERRUPTED, Outcome
+    from runbook.engine.outcomes import INTERRUPTED, Outcome
     from runbook.records.listing import FINDINGS
 
     known = [*map(str, Outcome), INTERRUPTED, FINDINGS]

@@ -28,13 +28,13 @@ from runbook.cli.running import Invocation, run_options
 def check(ctx: click.Context, site: Path, as_json: bool) -> None:
     """Validate the parameter file SITE and check every host. Changes nothing."""
     from runbook._util.paths import upwards
+    from runbook.overview import preflight
     from runbook.secrets import redact_data
-    from runbook.services.overview import preflight
     from runbook.site import Site
 
     loaded = Site.load(site)
     if loaded.own:
-        from runbook.rollout import own_code
+        from runbook.run.rollout import own_code
 
         own_code.validate_sections(loaded, upwards("notebooks"))
     result = preflight.run(loaded)

@@ -23,7 +23,7 @@ from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import COMMAND_LINE, ParameterError
 
 if TYPE_CHECKING:
-    from runbook.rollout.finished import Finished
+    from runbook.run.rollout.finished import Finished
 
 FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
 """Options that cannot be changed when a rollout is resumed."""
@@ -170,8 +170,8 @@ class Invocation:
 
         `more` adds options to `given`, or overrides them. In mode `apply` the run changes the hosts.
         """
-        from runbook import settings
         from runbook.records import notification, signatures
+        from runbook.site import settings
 
         with signatures.signing_with(self.sign), settings.given(notification.VARIABLE, self.notify):
             finished = self._run_rollout(site, self.given | more)
@@ -186,7 +186,7 @@ class Invocation:
 
         Only a new run needs `site`, and raises UsageError without it. The others find it in their record.
         """
-        from runbook.rollout import start
+        from runbook.run.rollout import start
 
         if self.resume:
             return start.resume(record_to_follow(self.resume), site, given, accept_changes=self.accept_changes)

@@ -13,7 +13,7 @@ import click
 from runbook.cli.common import echo, print_table, site_argument, telling_waits
 
 if TYPE_CHECKING:
-    from runbook.services.overview.status import ClusterStatus
+    from runbook.overview.status import ClusterStatus
 
 SHOWN = 3
 """The causes that are printed in full. They fit on the first screen; each further one gets a line."""
@@ -40,8 +40,8 @@ def status(ctx: click.Context, site: Path, as_json: bool, without: tuple[str, ..
     Exit status 0 means that the cluster is healthy, 3 that it works with less than it should have, and 1 that a part
     does not work or was not seen.
     """
+    from runbook.overview.status import ClusterStatus
     from runbook.secrets import redact, redact_data
-    from runbook.services.overview.status import ClusterStatus
     from runbook.site import Site
     from runbook.site.rollout_secrets import register_secrets
 
@@ -64,7 +64,7 @@ def status(ctx: click.Context, site: Path, as_json: bool, without: tuple[str, ..
 
 def _build_json_data(result: ClusterStatus) -> dict[str, Any]:
     """Return the status as `--json` prints it, before secrets are masked."""
-    from runbook.causes.diagnosis import Diagnosis
+    from runbook.cluster.causes.diagnosis import Diagnosis
 
     return {
         "state": result.state,
@@ -95,7 +95,7 @@ def _print_parts(result: ClusterStatus) -> None:
 
 def _explain_status(result: ClusterStatus) -> Iterator[str]:
     """Yield the lines below the table: causes, risks and differences; without a diagnosis, what was not seen."""
-    from runbook.causes import text
+    from runbook.cluster.causes import text
 
     diagnosis = result.diagnosis
     if diagnosis is None:  # a diagnosis has its own findings for these
@@ -111,7 +111,7 @@ def _explain_status(result: ClusterStatus) -> Iterator[str]:
         yield ""
         yield from text.in_brief(further)
     if result.comparisons:
-        from runbook.services.overview.changed_text import comparison_lines
+        from runbook.overview.changed_text import comparison_lines
 
         yield ""
         yield from comparison_lines(result.comparisons)

@@ -27,8 +27,8 @@ from runbook._util.stdio import print_note
 from runbook.cli.common import site_argument
 from runbook.errors import BackupError, ParameterError
 from runbook.records import notification, record
+from runbook.run.workspace.timers import alarm_request, saved_command
 from runbook.site import Site
-from runbook.workspace.timers import alarm_request, saved_command
 
 _RUNBOOK = (sys.executable, "-P", "-c", "from runbook.cli import main; main(prog_name='runbook')")
 _BACKUP = ("runbook", "backup", "make")
@@ -66,7 +66,7 @@ def missed_backup(site: Site, now: datetime) -> str:
 
     This has a notification of its own: that of the check is `drift` every day while any other finding stands.
     """
-    from runbook.causes.thresholds import Thresholds
+    from runbook.cluster.causes.thresholds import Thresholds
     from runbook.operations.backup.saving import list_due_parts
     from runbook.store import Store
 

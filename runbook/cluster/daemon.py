@@ -12,12 +12,12 @@ from pkgutil import resolve_name
 from typing import ClassVar
 
 from runbook.cluster.judged_step import JudgedStep
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.restartable import Restartable
-from runbook.remote.engine.step import Step
-from runbook.remote.engine.turns import check_each_host
-from runbook.remote.hosts import DEADLINE, Hosts, Steps
-from runbook.remote.results import ApplyResult
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import DEADLINE, Hosts, Steps
+from runbook.engine.restartable import Restartable
+from runbook.engine.restarting.turns import check_each_host
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.site import HostParameters, Role, Site
 from runbook.site.declared import DaemonRole
 from runbook.site.roles import ROLES

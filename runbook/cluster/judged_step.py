@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
+from runbook.engine.gates.approval import UPGRADE
+from runbook.engine.probing import plan_alone, plan_step
+from runbook.engine.restartable import DaemonReading, Restartable, as_daemon
+from runbook.engine.step import ANYTHING, Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.packages import InstalledPackage
-from runbook.remote.checks import Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import plan_alone, plan_step
-from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
-from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.gates.approval import UPGRADE
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.steps import CommandService, Service
 from runbook.steps.services import interrupts
 

@@ -17,7 +17,7 @@ from runbook.export.decisions import Decisions
 from runbook.export.model import Deployable, HealthProbe
 from runbook.export.plan import read_workload
 from runbook.export.reading.sources import SourceContent, SourceItem
-from runbook.remote.ssh.routes import open_connection
+from runbook.hosts.ssh.routes import open_connection
 from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site

@@ -21,6 +21,7 @@ import msgspec
 from distributed import Client, Future, KilledWorker
 
 from runbook._util.decoding import from_json
+from runbook.engine.outcomes import Outcome
 from runbook.errors import RecordError
 from runbook.fleet import station, transfer
 from runbook.fleet.cluster import ANSWER
@@ -31,7 +32,6 @@ from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import UNHEALTHY, SiteResult
 from runbook.fleet.roster import FleetWorker, Roster
 from runbook.fleet.stopping import StopRequest
-from runbook.outcomes import Outcome
 from runbook.records import index, record
 
 LOOK = 0.5

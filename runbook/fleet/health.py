@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from runbook._util.concurrency import poll
-from runbook.findings import Severity
 from runbook.fleet.results import SiteResult
-from runbook.services.overview import preflight
-from runbook.services.overview.parts import PartStatus
-from runbook.services.overview.status import ClusterStatus
+from runbook.overview import preflight
+from runbook.overview.parts import PartStatus
+from runbook.overview.status import ClusterStatus
 from runbook.site import Site
+from runbook.views.findings import Severity
 
 SETTLING = 90.0
 """Seconds in which a cluster must work as well as before a change: a leader is elected, or an app deployed.

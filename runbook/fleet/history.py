@@ -10,11 +10,11 @@ from datetime import datetime
 import msgspec
 
 from runbook._util.decoding import from_builtins
+from runbook.engine.outcomes import Outcome
 from runbook.fleet import results
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN, SiteResult
 from runbook.fleet.waves import ErrorBudget
-from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
 
 ORDER = (

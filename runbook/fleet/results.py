@@ -7,9 +7,9 @@ from pathlib import Path
 
 import msgspec
 
-from runbook import outcomes
 from runbook._util.numbering import is_chapter_number
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals

@@ -35,21 +35,21 @@ from runbook.fleet.order import QUESTIONS
 from runbook.fleet.transfer import RecordStore
 from runbook.records import closing, files, record, signatures, templates
 from runbook.records.history import History
-from runbook.rollout import own_code, start
-from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
-from runbook.rollout.kernels import fork_server
-from runbook.rollout.request import FleetMark, RolloutRequest
+from runbook.run.rollout import own_code, start
+from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.rollout.kernels import fork_server
+from runbook.run.rollout.request import FleetMark, RolloutRequest
 from runbook.secrets import mask, redact, redact_data
 from runbook.site import Site
 
 LOG = "last.log"
 """The file beside a site's records with what its last rollout printed."""
 PRELOADED = (
-    "runbook.rollout.run",
-    "runbook.rollout.kernels.execution",
+    "runbook.run.rollout.run",
+    "runbook.run.rollout.kernels.execution",
     "runbook.records.report",
     "runbook.records.results",
-    "runbook.remote.hosts",
+    "runbook.engine.hosts",
     *(module for module in chapters.MODULES.values() if module not in ("runbook.pages.board", "runbook.pages.console")),
 )
 """What rollouts and their kernels import, besides what this module does."""

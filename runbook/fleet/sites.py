@@ -13,12 +13,12 @@ from runbook._util.hashing import sha256
 from runbook._util.paths import upwards
 from runbook.errors import ParameterError, Problem
 from runbook.fleet.order import QUESTIONS, FleetOrder, FleetSite
-from runbook.rollout import notebooks
-from runbook.rollout.locks import lock_files
-from runbook.rollout.notebooks import Notebook
-from runbook.rollout.resuming.scope import Scope
+from runbook.run.rollout import notebooks
+from runbook.run.rollout.locks import lock_files
+from runbook.run.rollout.notebooks import Notebook
+from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.workspace.layout import is_example
 from runbook.site import Role, Site
-from runbook.workspace.layout import is_example
 
 SUFFIXES = (".yml", ".yaml")
 

@@ -6,8 +6,8 @@ import math
 from dataclasses import dataclass
 
 from runbook._util.wording import plural
+from runbook.engine.targets import Limit
 from runbook.fleet.order import FleetOrder, refusal
-from runbook.remote.engine.targets import Limit
 
 REST = "rest"
 CAUTIOUS = "1,10%,rest"

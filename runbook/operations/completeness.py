@@ -6,8 +6,8 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from runbook.cluster.daemon import daemon_of
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.site import Role
 from runbook.site.roles import ROLES
 

@@ -9,12 +9,12 @@ from typing import Annotated
 import pandas as pd
 
 from runbook._util.wording import first
-from runbook.chapter import section
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
+from runbook.run.chapter import section
 from runbook.site.arguments import OperationArguments, SiteDirectory, one_of
 from runbook.views.cells import Cell
 from runbook.views.tables import Table

@@ -17,14 +17,14 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import plural
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.request import GateRequest
 from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
 from runbook.events import Note, emit_note
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.connection import connect
+from runbook.hosts.ssh.login import Login
 from runbook.operations.arguments import Validation
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.connection import connect
-from runbook.remote.ssh.login import Login
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.machines import is_numeric, without_port
 from runbook.services.marathon.client import InstanceView, Marathon

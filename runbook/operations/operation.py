@@ -9,13 +9,13 @@ from dataclasses import replace
 import pandas as pd
 
 from runbook._util.wording import plural
-from runbook.chapter import Chapter, ChapterT
+from runbook.engine.checks import CheckOutcome, Precondition, require
+from runbook.engine.gates.approval import Plan
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
 from runbook.records.results import StepTable
-from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.gates.approval import Plan
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
+from runbook.run.chapter import Chapter, ChapterT
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 

@@ -11,16 +11,16 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from runbook import events
-from runbook.chapter import Chapter
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import ChapterFailed, GateRefused, Problem
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.workers import Throttle
 from runbook.records.summary import Summary
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult, StepResult
-from runbook.rollout.locks.holder import Holder
-from runbook.rollout.locks.lock import SiteLock
+from runbook.run.chapter import Chapter
+from runbook.run.rollout.locks.holder import Holder
+from runbook.run.rollout.locks.lock import SiteLock
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.steps import api

@@ -9,8 +9,8 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from runbook.remote.gates.approval import BUTTON_DEADLINE, Approval
-from runbook.remote.gates.request import GateAnswer, GateRequest
+from runbook.engine.gates.approval import BUTTON_DEADLINE, Approval
+from runbook.engine.gates.request import GateAnswer, GateRequest
 
 
 class PageGate:

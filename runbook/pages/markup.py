@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
     import pandas as pd
 
+    from runbook.engine.gates.request import GateRequest
+    from runbook.engine.modes import Mode
     from runbook.errors import RunbookError
     from runbook.pages.session import ActionRun
     from runbook.records.summary import Summary
-    from runbook.remote.gates.request import GateRequest
-    from runbook.remote.modes import Mode
     from runbook.site import Site
 
 ROWS = 50

@@ -8,13 +8,13 @@ from functools import partial
 
 import ipywidgets
 
+from runbook.engine.gates.request import GateRequest
 from runbook.pages import markup
 from runbook.pages.connection import ConnectionWarning
 from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.pages.widgets import button, row, set_visible
-from runbook.remote.gates.request import GateRequest
 
 
 class SessionPanel:

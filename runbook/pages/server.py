@@ -32,13 +32,13 @@ from tornado.web import ErrorHandler, OutputTransform, RequestHandler
 from runbook import own
 from runbook._util import sockets
 from runbook._util.paths import upwards
-from runbook.chapter import Chapter
+from runbook.engine.modes import Mode
 from runbook.errors import COMMAND_LINE, ParameterError
-from runbook.remote.modes import Mode
-from runbook.rollout import signals
-from runbook.rollout.kernels import jupyter_environment
-from runbook.rollout.kernels.kernelspecs import OwnPython
-from runbook.rollout.notebooks import Notebook
+from runbook.run.chapter import Chapter
+from runbook.run.rollout import signals
+from runbook.run.rollout.kernels import jupyter_environment
+from runbook.run.rollout.kernels.kernelspecs import OwnPython
+from runbook.run.rollout.notebooks import Notebook
 from runbook.secrets import redact, register
 from runbook.site import Site
 

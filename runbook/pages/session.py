@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
 from runbook.errors import RunbookError
 from runbook.pages.gate import PageGate
 from runbook.pages.workers import explained
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
 
 if TYPE_CHECKING:
     from runbook.records.summary import Summary

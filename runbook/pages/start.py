@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from runbook.errors import RunbookError
-from runbook.findings import Severity
+from runbook.overview.status import ClusterStatus
+from runbook.run.workspace.state import StatusPanel
 from runbook.secrets import redact
-from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
-from runbook.workspace.state import StatusPanel
+from runbook.views.findings import Severity
 
 
 def status(site_file: str | Path) -> StatusPanel:

@@ -16,16 +16,16 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from runbook import settings
 from runbook._util.concurrency import poll
 from runbook._util.ownership import make_private_directory
+from runbook.engine.gates.request import GateAnswer, GateRequest
 from runbook.errors import RecordError, SigningError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.records import files, journal
-from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.signing import keys
 from runbook.signing.allowed_signers import AllowedSigners, matches
 from runbook.signing.envelope import Envelope, EnvelopeSignature
+from runbook.site import settings
 
 DIRECTORY = "approvals"
 TYPE = "application/vnd.runbook.approval+json"

@@ -12,7 +12,7 @@ from typing import Any
 from markupsafe import Markup
 
 from runbook._util.stdio import VISIBLE
-from runbook.outcomes import Outcome
+from runbook.engine.outcomes import Outcome
 from runbook.records.briefing import approvals, changes, past
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage

@@ -13,8 +13,9 @@ from runbook._util.hashing import sha256
 from runbook._util.interactive import operator
 from runbook._util.ownership import make_private_directory
 from runbook._util.stdio import print_note
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
 from runbook.errors import RecordError
-from runbook.outcomes import Outcome
 from runbook.records import (
     attempts,
     drafts,
@@ -33,7 +34,6 @@ from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS
-from runbook.remote.modes import Mode
 
 if TYPE_CHECKING:
     from runbook.site import Site
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 KERNELS_END = 10.0
 """Seconds to wait for the Jupyter kernels of a killed rollout."""
 ORPHANS_END = 1800.0 + KERNELS_END
-"""The same before a record is continued: a kernel may roll back for `TIMEOUT` of `rollout/kernels/stopping.py`."""
+"""The same before a record is continued: a kernel may roll back for `TIMEOUT` of `run/rollout/kernels/stopping.py`."""
 
 
 def close(directory: Path, note: Callable[[str], None] = print_note) -> History:

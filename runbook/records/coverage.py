@@ -9,11 +9,11 @@ from typing import Any
 
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import first
-from runbook.outcomes import Outcome
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
 from runbook.records import reruns
 from runbook.records.history import ChapterHistory, History
 from runbook.records.section_history import SectionHistory, last_runs
-from runbook.remote.modes import Mode
 
 NAMED = 12
 """Maximum number of sections or hosts that a line names."""

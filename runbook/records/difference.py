@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
-from runbook import outcomes
+from runbook.engine import outcomes
 from runbook.records.history import History
 from runbook.records.section_history import SectionHistory
 from runbook.records.upgrade import match_reworded

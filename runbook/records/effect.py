@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from runbook.engine.diff import combine_diffs
+from runbook.engine.modes import Status
+from runbook.engine.undone import subject_of
 from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.records.undone import find_undone
-from runbook.remote.diff import combine_diffs
-from runbook.remote.modes import Status
-from runbook.remote.undone import subject_of
 
 
 class Fate(StrEnum):

@@ -7,9 +7,9 @@ from collections import deque
 from pathlib import Path
 
 from runbook.errors import RecordError
+from runbook.hosts.executions.execution import PLANNED, RETURNED, SENT
 from runbook.records import journal
 from runbook.records.journal import Entry, Journal, Tail
-from runbook.remote.executions.execution import PLANNED, RETURNED, SENT
 
 _OF_SCRIPTS = (PLANNED, SENT, RETURNED)
 

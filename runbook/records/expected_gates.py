@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from runbook.engine.gates.cost import GateCost
+from runbook.engine.gates.cost_text import CostText
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, expected_gates
-from runbook.remote.gates.cost import GateCost
-from runbook.remote.gates.cost_text import CostText
 
 
 @dataclass(frozen=True)

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 
+from runbook.engine.modes import Status
+from runbook.engine.undone import ROLLBACK
 from runbook.errors import RunbookError
-from runbook.findings import Finding, Findings
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.modes import Status
-from runbook.remote.undone import ROLLBACK
 from runbook.site import Site
 from runbook.site.suspects import suspects
 from runbook.views.excerpts import evidence
+from runbook.views.findings import Finding, Findings
 
 
 def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistory]) -> Entry:

@@ -11,14 +11,14 @@ from itertools import chain
 
 from markupsafe import Markup
 
-from runbook import outcomes
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.modes import Status
+from runbook.engine.outcomes import Outcome
+from runbook.hosts.executions.execution import OWN_READING
 from runbook.records.grouping import kind_of
 from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.executions.execution import OWN_READING
-from runbook.remote.modes import Status
 
 CLUSTER = "all"
 

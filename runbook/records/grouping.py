@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from runbook import outcomes
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.modes import Mode, Status
+from runbook.engine.outcomes import Outcome
 from runbook.records.journal import Entry
-from runbook.remote.modes import Mode, Status
 
 
 def is_notable(step: Entry) -> bool:

@@ -11,15 +11,15 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from runbook import outcomes
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.modes import Mode, Status, Verdict
+from runbook.engine.outcomes import Outcome
 from runbook.records import reruns, upgrade
 from runbook.records.journal import Entry
 from runbook.records.machines import Machines
 from runbook.records.planned_changes import count_changes
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.undone import find_undone
-from runbook.remote.modes import Mode, Status, Verdict
 
 NO_END = "ended without reporting a result"
 OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")
@@ -42,7 +42,7 @@ class ChapterHistory:
 
     `not_run` has the numbers of the sections that are outside the range, or whose cells were not run. It is None if a
     chapter that was opened by hand does not report them. `format` is that of the record.
-    `standing` is its last account of what it has changed (`runbook.remote.changing.record_standing`).
+    `standing` is its last account of what it has changed (`runbook.engine.changing.record_standing`).
     `interruption` names the request after which it stopped at a safe point, since format 7.
 
     Since format 8, a run that a kernel has begun on its own keeps the entry that `started` it. `notebook` is the name
@@ -183,7 +183,7 @@ class History:
     `opened` has its `OPENED` fields. Since format 8, the mode and the parameters are those of what ran (`reruns.py`).
     `inputs` describes how the rollout was started: `INPUTS` and `FURTHER_INPUTS`.
     `stored` contains values that chapters need again if they are resumed, by the number of the chapter and their name.
-    `choices` has what the rollout resolved (`runbook.remote.engine.choices`), or took from its plan, by the same keys.
+    `choices` has what the rollout resolved (`runbook.engine.choices`), or took from its plan, by the same keys.
     """
 
     opened: Entry = field(default_factory=dict)
@@ -202,7 +202,7 @@ class History:
     """The last attempt that ran all sections again. What an attempt before it completed no longer counts."""
     choices: dict[str, dict[str, str]] = field(default_factory=dict)
     undo_log: dict[str, Entry] = field(default_factory=dict)
-    """The last entry of each host (`runbook.remote.engine.undo_log`)."""
+    """The last entry of each host (`runbook.engine.undo.undo_log`)."""
     rolled_back_in: int = 0
     """The last attempt in which a rollback put files back."""
     results: list[Entry] = field(default_factory=list)
@@ -216,7 +216,7 @@ class History:
     parameter_sources: dict[int, Entry] = field(default_factory=dict)
     """By attempt, the parameter `file`, its git `commit` and whether it was `dirty`; since format 6."""
     scripts: dict[str, str] = field(default_factory=dict, repr=False)
-    """The text of each script and request by its key, since format 6 (`runbook.remote.executions`)."""
+    """The text of each script and request by its key, since format 6 (`runbook.hosts.executions`)."""
     reasons: list[str] = field(default_factory=list)
     """Why it was run, in the operators' words: the reasons of the record, its attempts and its runs, each once."""
     first_entry: Entry = field(default_factory=dict, repr=False)

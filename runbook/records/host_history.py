@@ -7,13 +7,13 @@ from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
+from runbook.engine.modes import Status
+from runbook.hosts.executions.execution import OWN_READING, ExecutionStage
 from runbook.records.briefing.approvals import approval_of
 from runbook.records.effect import Fate, Motive, NetEffect
 from runbook.records.history import UNKNOWN, Attempt, ChapterHistory, History
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.executions.execution import OWN_READING, ExecutionStage
-from runbook.remote.modes import Status
 from runbook.views.lines import Line
 from runbook.views.values import changed_rows
 

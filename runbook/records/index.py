@@ -19,8 +19,8 @@ import msgspec
 
 from runbook._util.decoding import from_json
 from runbook._util.wording import first
+from runbook.engine.outcomes import Outcome
 from runbook.errors import RecordError
-from runbook.outcomes import Outcome
 from runbook.records import files, listing
 from runbook.records.journal import MALFORMED
 from runbook.records.listing import RecordRow

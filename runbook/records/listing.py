@@ -13,14 +13,14 @@ import msgspec
 
 from runbook._util.decoding import from_json
 from runbook._util.numbering import is_chapter_number
+from runbook.engine.modes import DIFFERING, Mode, Status
+from runbook.engine.outcomes import INTERRUPTED, Outcome
+from runbook.engine.undone import subject_of
 from runbook.errors import RecordError
-from runbook.outcomes import INTERRUPTED, Outcome
 from runbook.records import files, journal, record, record_json
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED
 from runbook.records.record import RECORD, SEAL
-from runbook.remote.modes import DIFFERING, Mode, Status
-from runbook.remote.undone import subject_of
 
 FINDINGS = "findings"
 """What a list shows for the outcome `drift` of an operation, such as the daily check."""

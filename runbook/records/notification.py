@@ -21,8 +21,8 @@ from pathlib import Path
 from runbook._util import notify_syntax
 from runbook._util.interactive import operator
 from runbook._util.notify_syntax import MAILTO
+from runbook.engine.outcomes import Outcome
 from runbook.errors import ParameterError, RecordError
-from runbook.outcomes import Outcome
 
 VARIABLE = "RUNBOOK_NOTIFY"
 """Environment variable with a command, as for `--notify`, which takes precedence."""
@@ -50,7 +50,7 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
 
     `of_site` is the command in the parameters of the site. `note` is called if the command fails.
     """
-    from runbook import settings  # imports pydantic, which the readers of records do not need
+    from runbook.site import settings
 
     try:
         command = settings.environment().get(VARIABLE) or of_site or settings.load().notify

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from runbook.engine.modes import Status
 from runbook.records.journal import Entry
-from runbook.remote.modes import Status
 
 
 def count_changes(steps: Iterable[Entry]) -> dict[str, int]:

@@ -22,12 +22,12 @@ from runbook import __version__
 from runbook._util.interactive import operator
 from runbook._util.ownership import give_to_owner, make_private_directory
 from runbook._util.paths import RECORD_VARIABLE, open_regular
+from runbook.engine.modes import Mode
 from runbook.errors import NoSuchRecord, RecordError
 from runbook.records import files, journal
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED, Entry, Journal
 from runbook.records.process import ProcessIdentity
-from runbook.remote.modes import Mode
 
 if TYPE_CHECKING:
     from runbook.site import Site

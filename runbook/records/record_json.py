@@ -7,13 +7,13 @@ from dataclasses import asdict
 from typing import Any
 
 from runbook._util.hashing import sha256
-from runbook.outcomes import verdict
+from runbook.engine.modes import Verdict
+from runbook.engine.outcomes import verdict
 from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import NO_END, UNKNOWN, Attempt, ChapterHistory, History
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, expected_gates, list_active_checks
-from runbook.remote.modes import Verdict
 
 WORDS: Mapping[int, Mapping[str, str]] = {
     1: {NO_END: "it ended without its end being told", "not_evaluated": "not_tried", "evaluated": "tried"},

@@ -12,8 +12,12 @@ from datetime import datetime
 from itertools import chain
 from pathlib import Path
 
-from runbook import outcomes
 from runbook._util.wording import FURTHER_GATES, first
+from runbook.engine import outcomes
+from runbook.engine.gates.cost import GateCost
+from runbook.engine.gates.cost_text import CostText
+from runbook.engine.modes import DIFFERING, Status
+from runbook.hosts.executions.views import folded
 from runbook.records import templates
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.briefing.whole import report_summary
@@ -27,10 +31,6 @@ from runbook.records.links import Links
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.section_history import SectionHistory
 from runbook.records.timeline import timelines
-from runbook.remote.executions.views import folded
-from runbook.remote.gates.cost import GateCost
-from runbook.remote.gates.cost_text import CostText
-from runbook.remote.modes import DIFFERING, Status
 from runbook.views.lines import Line
 from runbook.views.values import diff_lines
 

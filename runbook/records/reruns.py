@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Protocol, TypeVar
 
-from runbook.outcomes import Outcome
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, last_runs
-from runbook.remote.modes import Mode
 
 _UNSETTLED = (Outcome.WOULD_CHANGE, Outcome.INCOMPLETE, Outcome.DRIFT, Outcome.FAILED, Outcome.DIED)
 

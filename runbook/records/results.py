@@ -13,12 +13,12 @@ from typing import Any
 import pandas as pd
 
 from runbook import events
-from runbook.findings import ComparedFindings, Findings
+from runbook.engine.checks import CheckResult
+from runbook.engine.results import ApplyResult
 from runbook.records.journal import Entry
-from runbook.remote.checks import CheckResult
-from runbook.remote.results import ApplyResult
 from runbook.secrets import mask, mask_data
 from runbook.site.values import shortened
+from runbook.views.findings import ComparedFindings, Findings
 from runbook.views.headroom import Headroom
 from runbook.views.tables import Table
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from runbook import outcomes
 from runbook._util.wording import plural
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.modes import DOES_NOT_APPLY, Mode, Status, Verdict, WriteState
+from runbook.engine.outcomes import Outcome
+from runbook.hosts.executions.execution import OWN_COMMAND, Execution, ExecutionLog, ExecutionStage
 from runbook.records.grouping import result_of
 from runbook.records.journal import Entry
-from runbook.remote.executions.execution import OWN_COMMAND, Execution, ExecutionLog, ExecutionStage
-from runbook.remote.modes import DOES_NOT_APPLY, Mode, Status, Verdict, WriteState
 
 
 @dataclass
@@ -25,7 +25,7 @@ class SectionHistory:
     `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
     `begun` has the hosts on which a change was started, `begun_at` the times by host and label.
     `executions` are its scripts and requests. `is_interrupted`: a stop of its chapter has cut it short.
-    `active_checks` are the events on what its tests write (`runbook.remote.active_checks`).
+    `active_checks` are the events on what its tests write (`runbook.engine.active_checks`).
     """
 
     number: str

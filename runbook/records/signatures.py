@@ -8,7 +8,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from runbook import settings
 from runbook.errors import COMMAND_LINE, ParameterError, RecordError, RunbookError, SigningError
 from runbook.records import files, statement
 from runbook.records.verification import Verification
@@ -16,6 +15,7 @@ from runbook.signing import keys, timestamps
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.signing.envelope import Envelope, EnvelopeSignature
 from runbook.signing.keys import SigningKey
+from runbook.site import settings
 
 
 def envelopes(statements: Mapping[str, bytes], note: Callable[[str], None]) -> dict[str, bytes]:

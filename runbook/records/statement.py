@@ -13,10 +13,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from runbook._util.hashing import sha256
-from runbook.outcomes import Outcome
+from runbook.engine.modes import Mode, Status
+from runbook.engine.outcomes import Outcome
 from runbook.records import fast_json, record_json
 from runbook.records.record import RECORD, SEAL
-from runbook.remote.modes import Mode, Status
 
 PROVENANCE, VERIFICATION = "record.intoto.json", "verification.intoto.json"
 STATEMENTS = (PROVENANCE, VERIFICATION)

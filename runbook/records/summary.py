@@ -13,15 +13,15 @@ from typing import ClassVar
 from rich.table import Table
 from rich.text import Text
 
-from runbook import outcomes
 from runbook._util.wording import chapter_heading
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.outcomes import Outcome
+from runbook.engine.undone import UndoneChanges
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import ChapterHistory
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, describe_active_checks
-from runbook.remote.undone import UndoneChanges
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd
 from runbook.views.marks import MARKS

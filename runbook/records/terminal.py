@@ -8,15 +8,15 @@ from typing import Any, NamedTuple
 
 from rich.text import Text
 
-from runbook import outcomes
 from runbook._util.wording import duration, first
+from runbook.engine import outcomes
+from runbook.hosts.executions import views as execution_views
+from runbook.hosts.executions.execution import Execution
 from runbook.records.coverage import Coverage
 from runbook.records.grouping import alike, kind_of
 from runbook.records.history import UNKNOWN, History
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.executions import views as execution_views
-from runbook.remote.executions.execution import Execution
 from runbook.views.marks import MARKS
 from runbook.views.values import diff_lines
 

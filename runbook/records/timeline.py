@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from runbook import outcomes
+from runbook.engine import outcomes
+from runbook.engine.modes import Status
 from runbook.records.history import History
 from runbook.records.section_history import SectionHistory
-from runbook.remote.modes import Status
 
 _LAYERS: dict[str, int] = {
     **dict.fromkeys((Status.CHANGED, Status.WOULD_CHANGE, Status.KEPT), 1),

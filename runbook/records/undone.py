@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from runbook.engine.undone import ROLLBACK, pair_with_rollbacks
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.undone import ROLLBACK, pair_with_rollbacks
 
 
 def find_undone(sections: Iterable[SectionHistory]) -> list[tuple[Entry, Entry]]:

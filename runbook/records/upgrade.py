@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Protocol
 
+from runbook.engine.choices import BACKUP, of_step
 from runbook.records.journal import Entry
-from runbook.remote.engine.choices import BACKUP, of_step
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,6 @@
 """Validate and look up the parameter `as_found`: what `adopt` found on each host, and the runbook leaves alone.
 
-docs/how-to/adopt-a-cluster.md describes each kind of entry. Steps read them through `runbook.facts.as_found`.
+docs/how-to/adopt-a-cluster.md describes each kind of entry. Steps read them through `runbook.hosts.facts.as_found`.
 """
 
 from __future__ import annotations

@@ -13,6 +13,17 @@ from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from typing import Any, ClassVar, Generic, TypeVar
 
+from runbook.engine.change import Change
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import NOT_ANSWERING, Precondition, require
+from runbook.engine.diff import masked_diff
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
+from runbook.engine.gates.request import GateRequest, diff_hashes
+from runbook.engine.gates.rounds import cleared
+from runbook.engine.gates.values import ChangedValues
+from runbook.engine.modes import NOT_SELECTED, Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import (
     ApplyFailed,
     CheckFailed,
@@ -24,19 +35,8 @@ from runbook.errors import (
     TlsFailed,
     TunnelFailed,
 )
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import NOT_ANSWERING, Precondition, require
-from runbook.remote.diff import masked_diff
-from runbook.remote.engine.change import Change
-from runbook.remote.executions.recording import StepRequests
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
-from runbook.remote.gates.request import GateRequest, diff_hashes
-from runbook.remote.gates.rounds import cleared
-from runbook.remote.gates.values import ChangedValues
-from runbook.remote.modes import NOT_SELECTED, Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
-from runbook.rollout.resuming.scope import Scope
+from runbook.hosts.executions.recording import StepRequests
+from runbook.run.rollout.resuming.scope import Scope
 
 Client = TypeVar("Client")
 State = TypeVar("State")

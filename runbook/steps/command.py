@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.executions.execution import marked
+from runbook.engine.change import Change
+from runbook.engine.step import ANYTHING, Step
+from runbook.hosts.executions.execution import marked
 from runbook.secrets import mask
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from runbook.remote.diff import ABSENT
+from runbook.engine.diff import ABSENT
 
 NOT_SHOWN = "(not shown)"
 """Replaces a value that may be a secret, such as that of an unknown variable."""

@@ -6,14 +6,14 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails, InspectedContainer, running_containers
-from runbook.facts.docker import DockerInfo, daemon_json, daemon_options, docker_daemon
-from runbook.facts.files import FileText, matching_files, text_of
-from runbook.facts.images import InspectedImage
-from runbook.facts.listeners import Listener, listeners
-from runbook.facts.paths import LARGEST
-from runbook.facts.processes import Process, variables
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer, running_containers
+from runbook.hosts.facts.docker import DockerInfo, daemon_json, daemon_options, docker_daemon
+from runbook.hosts.facts.files import FileText, matching_files, text_of
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.listeners import Listener, listeners
+from runbook.hosts.facts.paths import LARGEST
+from runbook.hosts.facts.processes import Process, variables
 from runbook.steps.container_drift import SHM_SIZE, DockerDefaults, format_ulimit
 
 _ENABLED_UNITS = "/etc/systemd/system/*.wants/*.service"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import quote
+from runbook.engine.change import Change
+from runbook.engine.restartable import DaemonReading
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.ssh.shell import quote
 
 # The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
 # `rm -f` of Docker 1.11 reports a busy device although it has removed the container (daemon/delete.go).

@@ -20,18 +20,18 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any, ClassVar
 
+from runbook.engine.change import Change
+from runbook.engine.diff import ABSENT, before_after, compare_values
+from runbook.engine.restartable import DaemonReading, Restartable
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
-from runbook.facts.docker import DockerInfo
-from runbook.facts.fact import AnyFact
-from runbook.facts.images import InspectedImage
-from runbook.facts.listeners import Listener
-from runbook.remote.diff import ABSENT, before_after, compare_values
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.listeners import Listener
+from runbook.hosts.ssh.shell import quote
 from runbook.secrets import Secret, mask, mask_data
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.site import Role, Site

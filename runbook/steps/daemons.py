@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
 
-from runbook.facts import HostFacts
-from runbook.facts.contained import STARTS_CONTAINER, contained_processes
-from runbook.facts.containers import ContainerDetails
-from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
-from runbook.facts.processes import Process, ProcessDetails, Processes
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.step import Step
+from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.contained import STARTS_CONTAINER, contained_processes
+from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.processes import Process, ProcessDetails, Processes
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.site import Role, Site
 
 DOCKER_PACKAGES = (

@@ -19,12 +19,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook._util.hashing import sha256
-from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileDigest, FileText, LinkStatus, PathStatus, WrongLabel
-from runbook.facts.paths import LARGEST, HostFile
-from runbook.remote.diff import (
+from runbook.engine.change import Change
+from runbook.engine.diff import (
     Differences,
     before_after,
     compare_values,
@@ -33,12 +29,16 @@ from runbook.remote.diff import (
     masked_lines,
     unified_diff,
 )
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStateStep, FactStep
-from runbook.remote.engine.step import check_name, check_path
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import heredoc, quote
-from runbook.remote.ssh.state_directory import FSYNC, state_path
+from runbook.engine.fact_step import FactStateStep, FactStep
+from runbook.engine.step import check_name, check_path
+from runbook.errors import StepFailed
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileDigest, FileText, LinkStatus, PathStatus, WrongLabel
+from runbook.hosts.facts.paths import LARGEST, HostFile
+from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.state_directory import FSYNC, state_path
 
 CONTENT_CAP = LARGEST
 """Size limit in bytes up to which a file's content is fetched for the diff; above it, only the hash."""

@@ -19,22 +19,22 @@ from pathlib import Path
 
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import cached_until_modified
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, check
+from runbook.engine.diff import before_after
+from runbook.engine.fact_step import FactStep
+from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts, Steps
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import Found, HostFacts, Missing, Unknown
-from runbook.facts.docker import DockerInfo, docker_daemon
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileDigest
-from runbook.facts.images import InspectedImage
-from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import Upload, artifact_path
+from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.docker import DockerInfo, docker_daemon
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileDigest
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.site.values import why_unversioned, with_tag

@@ -6,16 +6,16 @@ import re
 from collections.abc import Iterable
 from typing import TypeVar
 
-from runbook.facts import Fact, Found, HostFacts, Unknown
-from runbook.facts.contained import ContainedProcess, contained_processes
-from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
-from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, DockerInfo
-from runbook.facts.files import FileText, PathStatus
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.processes import ProcessDetails
-from runbook.facts.system import DaemonSupport, Platform, SupportLevel, support_for
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.change import Change
+from runbook.engine.change import Change
+from runbook.hosts.facts import Fact, Found, HostFacts, Unknown
+from runbook.hosts.facts.contained import ContainedProcess, contained_processes
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD, DockerInfo
+from runbook.hosts.facts.files import FileText, PathStatus
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.facts.system import DaemonSupport, Platform, SupportLevel, support_for
+from runbook.hosts.facts.units import NO_UNIT, Unit
 
 Value = TypeVar("Value")
 

@@ -8,10 +8,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from runbook.engine.change import Change
+from runbook.engine.step import check_path
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import check_path
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
 from runbook.steps.files import EditedFile
 
 if TYPE_CHECKING:

@@ -13,14 +13,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
-from runbook.facts.docker import is_switched_on
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryLabels
-from runbook.remote.diff import ABSENT, Differences
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStateStep
-from runbook.remote.ssh.shell import quote
+from runbook.engine.change import Change
+from runbook.engine.diff import ABSENT, Differences
+from runbook.engine.fact_step import FactStateStep
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import is_switched_on
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryLabels
+from runbook.hosts.ssh.shell import quote
 
 TYPE = "svirt_sandbox_file_t"
 """The SELinux type that every container may write to, whatever its categories."""

@@ -8,18 +8,18 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
+from runbook.engine.change import Change
+from runbook.engine.diff import Differences, before_after
+from runbook.engine.fact_step import FactStateStep, FactStep
+from runbook.engine.step import ANYTHING, check_name
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileDigest
-from runbook.facts.packages import InstalledPackage
-from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStateStep, FactStep
-from runbook.remote.engine.step import ANYTHING, check_name
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import Upload, artifact_path
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileDigest
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package
 from runbook.steps.installing import installed_as, instead_of_installing

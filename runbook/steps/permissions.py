@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import PathStatus
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import check_path
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after
+from runbook.engine.fact_step import FactStep
+from runbook.engine.step import check_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
 from runbook.steps.units import ReportOnlyStep
 
 

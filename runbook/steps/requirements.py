@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.packages import ProvidedVersions
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.packages import ProvidedVersions
 from runbook.steps.rpm_header import Tag, header_of
 
 if TYPE_CHECKING:

@@ -12,16 +12,16 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from runbook._util.wording import first
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import ProgramPath
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import Upload, artifact_path
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
+from runbook.engine.step import ANYTHING, Step
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.system import ProgramPath
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.installing import require_rpm
 from runbook.steps.requirements import require_fit

@@ -18,25 +18,25 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import ClassVar, Self
 
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
+from runbook.engine.diff import Differences, before_after
+from runbook.engine.fact_step import FactStateStep
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.gates.tasks import TaskListing
+from runbook.engine.probes import HOST_PROCESSES
+from runbook.engine.restartable import DaemonReading, Restartable, drift_by_time
+from runbook.engine.step import check_name, check_path
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, PathStatus, text_of
-from runbook.facts.logs import JournalLines
-from runbook.facts.processes import HostProcess, Process, ProcessDetails
-from runbook.facts.system import Clock, Platform, SupportLevel, support_for
-from runbook.facts.units import NO_UNIT, Enablement, Unit, UnitState
-from runbook.remote.checks import Precondition
-from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStateStep
-from runbook.remote.engine.restartable import DaemonReading, Restartable, drift_by_time
-from runbook.remote.engine.step import check_name, check_path
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.gates.tasks import TaskListing
-from runbook.remote.probes import HOST_PROCESSES
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, PathStatus, text_of
+from runbook.hosts.facts.logs import JournalLines
+from runbook.hosts.facts.processes import HostProcess, Process, ProcessDetails
+from runbook.hosts.facts.system import Clock, Platform, SupportLevel, support_for
+from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit, UnitState
+from runbook.hosts.ssh.shell import quote
 from runbook.site import Role, Site
 from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
 

@@ -16,18 +16,18 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
+from runbook.engine.change import Change
+from runbook.engine.diff import Differences, unified_diff
+from runbook.engine.fact_step import FactStateStep, FactStep
+from runbook.engine.step import Step, check_name, check_path
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, PathStatus, RealPath
-from runbook.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
-from runbook.facts.paths import HostFile
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.diff import Differences, unified_diff
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStateStep, FactStep
-from runbook.remote.engine.step import Step, check_name, check_path
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, PathStatus, RealPath
+from runbook.hosts.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask_arguments
 from runbook.steps.installing import from_packages
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from runbook.facts import HostFacts
-from runbook.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
+from runbook.hosts.ssh.shell import quote
 
 if TYPE_CHECKING:
     from runbook.site.software import Software

@@ -9,11 +9,11 @@ from __future__ import annotations
 import secrets
 from contextlib import suppress
 
-from runbook import settings
 from runbook._util.ownership import make_private_directory
 from runbook.errors import RecordError
 from runbook.events import Note, emit_note
 from runbook.records import files
+from runbook.site import settings
 
 _LENGTH = 32
 

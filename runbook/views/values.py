@@ -9,7 +9,7 @@ NONE = "(none)"
 """Stands for a value that does not exist."""
 
 _NAMED_VALUE = re.compile(r"([-+])(.+?): (.*)")
-"""A row of `runbook.remote.diff.before_after`."""
+"""A row of `runbook.engine.diff.before_after`."""
 _ASSIGNMENT = re.compile(r"([-+])(?:export )?([A-Za-z_][\w.-]*)=(.*)")
 """A changed line of zoo.cfg, or of a file in /etc/default."""
 _NO_NEWLINE = "\\"

@@ -191,7 +191,7 @@ def test_only_the_dead_host_is_marked(page: Page, cluster: Cluster) -> None:
 
 def test_the_frame_of_a_panel_follows_it(cluster: Cluster, jupyterlab: JupyterLab, browser: Browser) -> None:
     cells = [
-        "from runbook import chapters\nfrom runbook.live.panels import LivePanels\n"
+        "from runbook import chapters\nfrom runbook.run.live.panels import LivePanels\n"
         "from runbook.site import Site\nfrom pathlib import Path\n"
         f"site = Site.load(Path({str(cluster.site_file)!r}))\n"
         "apps = LivePanels().attach(site, 'apps', chapters.MarathonChapter.read(site.file).show_apps())\napps",

@@ -25,9 +25,9 @@ CHAPTER = '''
 """A chapter whose steps wait until the test lets them go on."""
 
 from runbook import chapter
-from runbook.chapter import section
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.ssh import state_directory
+from runbook.run.chapter import section
+from runbook.engine.checks import CheckOutcome
+from runbook.hosts.ssh import state_directory
 from runbook.steps import Command, File
 
 state_directory.STATE_DIR = "state"

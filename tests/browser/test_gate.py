@@ -14,13 +14,13 @@ pytestmark = pytest.mark.browser
 SETUP = """
 import pandas as pd
 from runbook import events
-from runbook.remote.gates.approval import Approval
+from runbook.engine.gates.approval import Approval
 
 emitted = []
 unsubscribe = events.subscribe(emitted.append)
 evidence = pd.DataFrame({"host": ["node1"], "consequence": ["3 <containers> end"]})
 """
-SHORT_DEADLINE = "from runbook.remote.gates import dialog; dialog.SUBSHELL_DEADLINE = 1.0"
+SHORT_DEADLINE = "from runbook.engine.gates import dialog; dialog.SUBSHELL_DEADLINE = 1.0"
 ASK = """
 answer = Approval().ask("restart-docker", "restart docker on node1", evidence)
 print("approved by", answer.how)

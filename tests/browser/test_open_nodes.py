@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 import rehearsal as labs
-from runbook.outcomes import Outcome
+from runbook.engine.outcomes import Outcome
 from runbook.records import record
 from runbook.records.verification import verify
 from tests.support.browser.jupyterlab import PATIENCE, run_all

@@ -11,11 +11,11 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import Browser, Page, expect
 
+from runbook.engine.modes import Mode
+from runbook.hosts.executions.execution import OWN_COMMAND
 from runbook.records import closing
 from runbook.records import index as listed
 from runbook.records.verification import verify
-from runbook.remote.executions.execution import OWN_COMMAND
-from runbook.remote.modes import Mode
 from tests.support.samples.records import begin, chapter, full, section, step, write
 
 pytestmark = pytest.mark.browser

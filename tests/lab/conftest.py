@@ -15,8 +15,8 @@ import pytest
 
 import rehearsal as labs
 from rehearsal import Lab
-from runbook.chapter import Chapter
-from runbook.remote.gates.consent import Consent
+from runbook.engine.gates.consent import Consent
+from runbook.run.chapter import Chapter
 from runbook.site import Site
 from runbook.steps import services
 from tests.support.lab.asking import Ask

@@ -13,13 +13,13 @@ import pytest
 import yaml
 
 from rehearsal import Lab, Node
+from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError
 from runbook.operations.backup.data.summary import TreeSummary
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.harvest import Harvest
 from runbook.operations.backup.software.parsing import read_header
-from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site

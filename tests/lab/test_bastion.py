@@ -16,10 +16,10 @@ from rehearsal import Lab, Node
 from runbook._util.concurrency import poll
 from runbook.cli import main
 from runbook.errors import ForwardingForbidden
+from runbook.hosts.presence import Presence, listening
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.port_forward import forward_command
 from runbook.pages.board.connections import sources_of
-from runbook.remote.presence import Presence, listening
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.port_forward import forward_command
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site

@@ -21,10 +21,10 @@ from rehearsal import Lab, Node
 from rehearsal.archive import Entry, pack
 from runbook._util.concurrency import run_concurrently
 from runbook.operations.adopt import Access, adopt
+from runbook.overview import preflight
+from runbook.overview.chapter import Overview
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import data_host, secrets_directory
-from runbook.services.overview import preflight
-from runbook.services.overview.chapter import Overview
 from runbook.site import Site
 from runbook.site.mysql_definition import PASSWORD, ROOT_PASSWORD
 from tests.support.lab.asking import Ask, wait_for

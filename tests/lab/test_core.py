@@ -17,17 +17,17 @@ import pytest
 from rehearsal import Lab
 from runbook._util.concurrency import run_concurrently
 from runbook._util.hashing import sha256
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed, AuthenticationRefused, BecomeFailed
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.login import Login
-from runbook.remote.ssh.relay import relay
-from runbook.remote.ssh.session import ConnectionLost, SshSession
-from runbook.remote.ssh.shell import Piece
-from runbook.remote.ssh.state_directory import Upload
-from runbook.remote.ssh.uploads import placing
+from runbook.hosts.ssh.login import Login
+from runbook.hosts.ssh.relay import relay
+from runbook.hosts.ssh.session import ConnectionLost, SshSession
+from runbook.hosts.ssh.shell import Piece
+from runbook.hosts.ssh.state_directory import Upload
+from runbook.hosts.ssh.uploads import placing
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.site import Site
 from runbook.steps import Command, Directory, File, Package, Rpm, Service

@@ -10,10 +10,11 @@ import pytest
 
 from rehearsal import Lab, Node
 from rehearsal.archive import Entry, pack
-from runbook import events, images
+from runbook import events
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, ImageUnavailable
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
+from runbook.operations import images
 from runbook.secrets import Secret, register
 from runbook.services.docker import steps
 from runbook.services.docker.chapter import DockerHosts

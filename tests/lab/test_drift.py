@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from rehearsal import Lab, Node
+from runbook.engine.modes import Status
 from runbook.errors import GateRefused
-from runbook.remote.modes import Status
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.mesos.master.chapter import MesosMasters

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 
 from rehearsal import Lab
+from runbook.engine.hosts import Hosts
 from runbook.errors import GateRefused
 from runbook.operations.drills import chapter, faults
-from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Operate, is_settled

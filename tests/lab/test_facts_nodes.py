@@ -15,12 +15,12 @@ from typing import Any
 import pytest
 
 from rehearsal.cluster import Lab
+from runbook.engine import checks
+from runbook.engine.applying.step_run import StepRun
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.cache import FactCache
-from runbook.facts.fact import AnyFact
-from runbook.remote import checks
-from runbook.remote.engine.step_run import StepRun
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.cache import FactCache
+from runbook.hosts.facts.fact import AnyFact
 from runbook.site import Site
 from tests.support.lab.chapters import NOTEBOOKS, Journal, Operate, at_once, recording
 
@@ -94,7 +94,7 @@ def fetched_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the plans of a test share their facts. They change nothing, and fetching takes most of their time."""
     shared = FactCache()
     shared.open()
-    monkeypatch.setattr("runbook.remote.engine.fetching.cache", shared)
+    monkeypatch.setattr("runbook.engine.applying.fetching.cache", shared)
 
 
 @pytest.mark.usefixtures("fetched_once")
@@ -106,7 +106,7 @@ def test_an_unknown_fact_is_no_change_and_no_good_verdict(
         if not isinstance(error, RunbookError):
             raise error
 
-    monkeypatch.setattr("runbook.running.sections._show_section_error", raise_unexpected)
+    monkeypatch.setattr("runbook.run.running.sections._show_section_error", raise_unexpected)
     healthy, changes = planned(operate, chapter, None, tmp_path)
     assert len(healthy.asked) > 3
     wrong = {}

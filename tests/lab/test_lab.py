@@ -26,9 +26,9 @@ from rehearsal import Lab, Node, Output, cli, engine, images, keys, nodes, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.directory import LabDirectory
 from rehearsal.errors import LabError
-from runbook.remote.ssh.login import Login
-from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import Piece, quote
+from runbook.hosts.ssh.login import Login
+from runbook.hosts.ssh.session import SshSession
+from runbook.hosts.ssh.shell import Piece, quote
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from rehearsal import Lab
+from runbook.engine.modes import Status
 from runbook.errors import ChapterFailed, GateRefused, NotFound
-from runbook.remote.modes import Status
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances.checks import Instances

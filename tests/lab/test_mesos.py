@@ -11,8 +11,8 @@ import pytest
 from rehearsal_support.framework import Framework, task
 
 from rehearsal import Lab, Node
+from runbook.engine.modes import Status
 from runbook.errors import ApplyFailed, ChapterFailed, DriftFound
-from runbook.remote.modes import Status
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.master.checks import MasterEnsemble

@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from rehearsal import Lab
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
 from runbook.errors import (
     ApplyFailed,
     CheckFailed,
@@ -18,8 +20,6 @@ from runbook.errors import (
     RunbookError,
     StatementRefused,
 )
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
 from runbook.secrets import Secret
 from runbook.services.marathon.apps.deployments import AbsentApp
 from runbook.services.mysql.chapter import MySql

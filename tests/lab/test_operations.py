@@ -10,11 +10,11 @@ import pytest
 
 from rehearsal import Lab, Node
 from runbook.errors import DriftFound
-from runbook.findings import Severity
 from runbook.operations.cluster_check import ClusterCheck
 from runbook.operations.collect import CollectDiagnostics
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
+from runbook.views.findings import Severity
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Open
 

@@ -21,7 +21,7 @@ APPS = ("/store/db", "/store/api", "/store/web")
 
 @pytest.fixture
 def own_site(operate: Operate, site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    monkeypatch.setattr("runbook.chapter.Chapter.repeats_drills", True)  # an earlier test may have run them
+    monkeypatch.setattr("runbook.run.chapter.Chapter.repeats_drills", True)  # an earlier test may have run them
     small = {"cmd": "exec sleep 1000", "cpus": 0.01, "mem": 16}
     container = site.apps["centos-marathon"]["container"]
     apps = [

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from rehearsal import Lab, Node
+from runbook.engine.checks import CheckResult
+from runbook.engine.modes import Status
+from runbook.engine.results import ApplyResult
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
-from runbook.facts.docker import SETTINGS
-from runbook.remote.checks import CheckResult
-from runbook.remote.modes import Status
-from runbook.remote.results import ApplyResult
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.client import Registry
 from runbook.services.registry.trust import DROPIN, KEY

@@ -17,8 +17,8 @@ from kazoo.client import KazooClient
 from kazoo.retry import KazooRetry
 
 from rehearsal import Lab
+from runbook.engine.hosts import Hosts
 from runbook.errors import ApplyFailed
-from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.steps import File, Service
 from tests.support.lab.asking import Ask, wait_for

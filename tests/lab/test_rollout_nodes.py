@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from runbook.hosts.executions.execution import main_lines
 from runbook.records.planned_changes import count_changes
-from runbook.remote.executions.execution import main_lines
 from tests.support.lab.chapters import NOTEBOOKS, Rollouts
 
 

@@ -10,12 +10,12 @@ import pytest
 import yaml
 
 from rehearsal import Lab, Node
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Status
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.bundle.reading import SoftwareBundle
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Status
 from runbook.site import Site
 from runbook.steps import Package
 from runbook.store import Backup, Recipients, Store

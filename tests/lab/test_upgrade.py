@@ -10,15 +10,15 @@ from typing import Any
 import pytest
 
 from rehearsal import Lab
-from runbook.chapter import Chapter
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Status
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Status
+from runbook.overview import preflight
+from runbook.run.chapter import Chapter
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.chapter import MesosSlaves
-from runbook.services.overview import preflight
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.table import Component
 from runbook.site import Site

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from rehearsal import Lab
-from runbook.causes import ClusterReading
+from runbook.cluster.causes import ClusterReading
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.zookeeper.chapter import ZooKeeper

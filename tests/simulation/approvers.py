@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from runbook.engine.gates.request import GateRequest
 from runbook.records.approvals import SecondApproval
-from runbook.remote.gates.request import GateRequest
 
 
 def install(patch: pytest.MonkeyPatch) -> None:

@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from runbook.remote.engine import host_note, untried
-from runbook.remote.engine.restarts import CallRestarts
-from runbook.remote.engine.rollback import Rollback, RollbackReport
-from runbook.remote.engine.undo_log import UndoLog
+from runbook.engine.restarting import untried
+from runbook.engine.restarting.restarts import CallRestarts
+from runbook.engine.restarting.rollback import Rollback, RollbackReport
+from runbook.engine.undo import host_note
+from runbook.engine.undo.undo_log import UndoLog
 
 from .invariants import require
 from .model import EXITS, HANGS, MASTER, ZOOKEEPER, Cluster, Host

@@ -13,12 +13,12 @@ from urllib.parse import urlsplit
 import pytest
 
 from runbook.errors import ForwardingForbidden, HostUnreachable, LockHeld, TunnelFailed
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.tunnel import Tunnel
-from runbook.rollout.locks.cluster_lock import ClusterLock
-from runbook.rollout.locks.holder import Holder
-from runbook.rollout.locks.host_lock import HostHeld, HostLock
-from runbook.rollout.recording import Recording
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.tunnel import Tunnel
+from runbook.run.rollout.locks.cluster_lock import ClusterLock
+from runbook.run.rollout.locks.holder import Holder
+from runbook.run.rollout.locks.host_lock import HostHeld, HostLock
+from runbook.run.rollout.recording import Recording
 from runbook.services.common.http.client import Answer, Endpoint
 from runbook.site import Site
 

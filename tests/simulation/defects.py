@@ -8,17 +8,18 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from runbook.engine.applying import waves
+from runbook.engine.applying.run import HostRun
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.limit import HostLimit
+from runbook.engine.hosts import Hosts
+from runbook.engine.restarting import restarts
+from runbook.hosts.presence import Presence
 from runbook.operations.backup import mesos, saving
 from runbook.operations.backup.undo import Undo
 from runbook.operations.drain.plan import DrainPlan
 from runbook.operations.drain.surplus import OriginalSizes, Surplus
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine import restarts, waves
-from runbook.remote.engine.run import HostRun
-from runbook.remote.gates.limit import HostLimit
-from runbook.remote.hosts import Hosts
-from runbook.remote.presence import Presence
-from runbook.rollout.resuming.scope import Scope
+from runbook.run.rollout.resuming.scope import Scope
 from runbook.services.common.daemon import writing, znodes
 from runbook.services.marathon.apps.deployments import AppStep
 from runbook.services.marathon.model import MarathonApp

@@ -8,21 +8,21 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from runbook.facts.containers import (
+from runbook.hosts.facts.containers import (
     AllContainers,
     ContainerDetails,
     InspectedContainer,
     ListedContainer,
     RunningContainers,
 )
-from runbook.facts.contents import Bytes, FileStart
-from runbook.facts.disks import Disk, DiskSpace
-from runbook.facts.fact import AnyFact
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.facts.logs import JournalLines, LogLines, MatchingLines
-from runbook.facts.paths import HostFile
-from runbook.facts.reaching import ConnectionFault
-from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HelpText, HostCapacity, ProgramPath
+from runbook.hosts.facts.contents import Bytes, FileStart
+from runbook.hosts.facts.disks import Disk, DiskSpace
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.facts.logs import JournalLines, LogLines, MatchingLines
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.reaching import ConnectionFault
+from runbook.hosts.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HelpText, HostCapacity, ProgramPath
 from runbook.services.common.daemon.start_script import Shell
 from tests.support.models.host import ModelHost
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from runbook.remote.checks import CheckOutcome, wait_for
+from runbook.engine.checks import CheckOutcome, wait_for
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.daemon import DockerDaemon

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from runbook.errors import HostUnreachable
-from runbook.remote.ssh import silence
-from runbook.remote.ssh.session import CONNECT_TIMEOUT
+from runbook.hosts.ssh import silence
+from runbook.hosts.ssh.session import CONNECT_TIMEOUT
 
 from . import bad_values
 from .invariants import require

@@ -23,31 +23,31 @@ import msgspec
 import pytest
 import urllib3
 
-from runbook import settings
 from runbook._util import concurrency
+from runbook.engine.applying import fetching
+from runbook.engine.applying.script_runner import ScriptRunner
+from runbook.engine.step import NO_PROBE
+from runbook.engine.undo import host_note
 from runbook.errors import HostUnreachable, RunbookError
-from runbook.facts.fact import AnyFact
-from runbook.facts.host import FactBatch
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.ssh import silence
+from runbook.hosts.ssh.session import ConnectionLost, SshSession
+from runbook.hosts.ssh.shell import Frame, Piece, Transcript
 from runbook.operations.backup import configuration
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
 from runbook.records import record
-from runbook.remote.engine import fetching, host_note
-from runbook.remote.engine.script_runner import ScriptRunner
-from runbook.remote.engine.step import NO_PROBE
-from runbook.remote.ssh import silence
-from runbook.remote.ssh.session import ConnectionLost, SshSession
-from runbook.remote.ssh.shell import Frame, Piece, Transcript
-from runbook.rollout.progress import Channel
-from runbook.rollout.recording import Recording
-from runbook.running import sections
-from runbook.running.diagnosis import SectionDiagnosis
+from runbook.run.rollout.progress import Channel
+from runbook.run.rollout.recording import Recording
+from runbook.run.running import sections
+from runbook.run.running.diagnosis import SectionDiagnosis
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http import client as http
-from runbook.services.mesos.master import chapter as mesos
+from runbook.services.mesos.master import daemon as mesos
 from runbook.services.mysql.client import MySqlServer
 from runbook.services.syslog import steps as syslog
-from runbook.site import Site
+from runbook.site import Site, settings
 
 from . import bad_values, facts, network, outages, shell
 from .invariants import Entry, Judge, check_data, check_overrides

@@ -12,10 +12,10 @@ import re
 import tarfile
 
 from runbook.cluster.judged_step import JudgedStep
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.former_files import FormerFile
-from runbook.remote.engine.rollback import FormerDaemon
-from runbook.remote.engine.step import Step
+from runbook.engine.change import Change
+from runbook.engine.restarting.rollback import FormerDaemon
+from runbook.engine.step import Step
+from runbook.engine.undo.former_files import FormerFile
 from runbook.services.common.daemon.drift import ForeignFlags, OwnUnit, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart

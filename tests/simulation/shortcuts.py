@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from runbook import events
-from runbook.facts import HostFacts
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import check_name, check_path
+from runbook.hosts.facts import HostFacts
 from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
-from runbook.remote.engine.step import check_name, check_path
-from runbook.remote.hosts import Hosts
-from runbook.rollout import outline, shared_facts
+from runbook.run.rollout import outline, shared_facts
 from runbook.services.common import typed_table
 from runbook.services.common.daemon import addresses, hiding
 from runbook.services.common.daemon.flags import Flags

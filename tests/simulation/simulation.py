@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote.ssh import routes
+from runbook.hosts.ssh import routes
 from runbook.services.marathon.instances.restore_guard import UNFINISHED
 
 from . import (

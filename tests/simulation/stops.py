@@ -16,7 +16,7 @@ from typing import BinaryIO
 
 import pytest
 
-from runbook.remote.engine import host_note
+from runbook.engine.undo import host_note
 
 from .commands import Run
 from .model import Cluster

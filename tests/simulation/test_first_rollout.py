@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from runbook.remote.engine.waves import Waves
+from runbook.engine.applying.waves import Waves
 from runbook.services.common.daemon.steps import AllowUnitStart
 
 from .model import MASTER, SLAVE, ZOOKEEPER

@@ -8,10 +8,10 @@ from random import Random
 
 import pytest
 
-from runbook.chapter import Chapter, section
-from runbook.remote.engine.step import Step
-from runbook.running import connections
-from runbook.running.run import ChapterRun
+from runbook.engine.step import Step
+from runbook.run.chapter import Chapter, section
+from runbook.run.running import connections
+from runbook.run.running.run import ChapterRun
 from runbook.services.mesos.slave.forecast import ENDED_TASKS
 from runbook.steps import Absent, File, Lines, Service
 

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from runbook.chapter import Chapter, section
 from runbook.cluster.judged_step import JudgedStep
-from runbook.facts.daemons import ProcessSearch
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.step import Step
+from runbook.hosts.facts.daemons import ProcessSearch
+from runbook.run.chapter import Chapter, section
 from runbook.site import HostParameters
 from runbook.steps import File, Package, Service
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from runbook.engine.active_checks import ActiveCheck
 from runbook.records.section_history import describe_active_checks
-from runbook.remote.active_checks import ActiveCheck
 
 from .histories import History
 from .invariants import Violation

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import EndpointTimeout
-from runbook.remote.checks import CheckOutcome
 from runbook.services.marathon.apps import next_start
 from runbook.services.registry.client import Registry
 from runbook.services.zookeeper import guard

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from runbook.causes import Area, logged
-from runbook.causes.catalogue import causes_of
+from runbook.cluster.causes import Area, logged
+from runbook.cluster.causes.catalogue import causes_of
 
 OF_MESOS = (Area.MASTERS, Area.SLAVES, Area.APPS)
 

@@ -14,11 +14,11 @@ import paramiko
 import pytest
 
 from runbook import cli
+from runbook.hosts.ssh.login import Login
+from runbook.hosts.ssh.session import SshSession
 from runbook.records import record
-from runbook.remote.ssh.login import Login
-from runbook.remote.ssh.session import SshSession
-from runbook.rollout import anchors
-from runbook.rollout.locks.cluster_lock import ClusterLock
+from runbook.run.rollout import anchors
+from runbook.run.rollout.locks.cluster_lock import ClusterLock
 from runbook.secrets import redaction
 from runbook.services.common.daemon import addresses
 from runbook.services.common.machines import is_relative
@@ -145,7 +145,7 @@ def session(fleet: Fleet) -> Iterator[SshSession]:
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
     """This machine as a host, with each of its shells."""
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     return LocalHost(request.param, tmp_path / "state")
 
 

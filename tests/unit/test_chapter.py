@@ -13,8 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from runbook import chapter, chapters, events
+from runbook import chapters, events
 from runbook.chapters import ZooKeeper
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.outcomes import Outcome
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
@@ -24,17 +27,15 @@ from runbook.errors import (
     ParameterError,
     RecordError,
 )
-from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.records.verification import verify
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.rollout.locks.holder import Holder
-from runbook.rollout.locks.lock import SiteLock
-from runbook.rollout.locks.lock_files import holder_of
-from runbook.running.run import ChapterRun
-from runbook.running.sections import ChapterMisused
+from runbook.run import chapter
+from runbook.run.rollout.locks.holder import Holder
+from runbook.run.rollout.locks.lock import SiteLock
+from runbook.run.rollout.locks.lock_files import holder_of
+from runbook.run.running.run import ChapterRun
+from runbook.run.running.sections import ChapterMisused
 from runbook.site import Site
 from runbook.site.arguments import OperationArguments
 from tests.support.running.notebook_runs import SITE
@@ -422,7 +423,7 @@ def test_chapter_in_a_rollout_uses_its_lock(shared: Path, monkeypatch: pytest.Mo
 
 def test_end_of_the_process_closes_the_record_and_releases_the_lock(tmp_path: Path) -> None:
     program = f"""
-from runbook.chapter import Chapter
+from runbook.run.chapter import Chapter
 class Practice(Chapter):
     number, title = "1", "Practice"
 Practice.open({str(SITE)!r}, "apply")

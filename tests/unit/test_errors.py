@@ -8,9 +8,9 @@ import pytest
 from IPython.core.interactiveshell import InteractiveShell
 from traitlets.config import Config
 
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import ApplyFailed, HostUnreachable, RunbookError
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
 
 
 def shown(error: RunbookError, capsys: pytest.CaptureFixture[str]) -> str:

@@ -14,9 +14,9 @@ import requests
 from click.testing import CliRunner
 from docker.errors import APIError, DockerException, ImageNotFound
 
-from runbook import images
 from runbook.cli import main
 from runbook.errors import ImageUnavailable, ParameterError
+from runbook.operations import images
 from runbook.site import Site
 from runbook.steps.images import archived_id
 from tests.support.doubles.http_server import Loopback, Request, Reset, answer

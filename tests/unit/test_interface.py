@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 import runbook
-from runbook import settings
 from runbook.errors import ApplyFailed, RunbookError
 from runbook.records import notification
 from runbook.services.common.http import client as http
+from runbook.site import settings
 from tests.support.hosts.local import write_program
 from tests.support.hosts.loopback import Fleet
 from tests.support.running.own_directory import DOCS, blocks, write_site

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from runbook import outcomes
-from runbook.outcomes import Outcome
-from runbook.remote.modes import Mode, Verdict
+from runbook.engine import outcomes
+from runbook.engine.modes import Mode, Verdict
+from runbook.engine.outcomes import Outcome
 
 
 def step(status: str, host: str = "node1", **more: str) -> dict[str, str]:

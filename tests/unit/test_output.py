@@ -20,9 +20,9 @@ from nbformat.v4 import new_code_cell, new_notebook
 from rich.console import Console
 
 from runbook import events, output
-from runbook.remote.modes import Mode
-from runbook.rollout import run
-from runbook.rollout.kernels import execution
+from runbook.engine.modes import Mode
+from runbook.run.rollout import run
+from runbook.run.rollout.kernels import execution
 from runbook.secrets import register
 from tests.support.running.notebook_runs import FIXTURES, SITE
 

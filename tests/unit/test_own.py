@@ -13,8 +13,8 @@ from click.testing import CliRunner, Result
 
 from runbook import own
 from runbook.cli import main
+from runbook.engine.gates.approval import Approval
 from runbook.errors import GateRefused, ParameterError
-from runbook.remote.gates.approval import Approval
 from runbook.secrets import redact
 from runbook.site import Site
 from runbook.site.rollout_secrets import register_secrets
@@ -25,7 +25,7 @@ from tests.support.running.own_directory import DOCS, blocks, write_site
 
 SITE = Path("parameters/mine.yml")
 HOST = "name: mine\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"
-STATE_AT_HOME = '\nfrom runbook.remote.ssh import state_directory\n\nstate_directory.STATE_DIR = "state"\n'
+STATE_AT_HOME = '\nfrom runbook.hosts.ssh import state_directory\n\nstate_directory.STATE_DIR = "state"\n'
 """For the end of a module: the kernel's scripts then stay in the home of the loopback host."""
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from runbook import events
-from runbook.chapter import Chapter
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
 from runbook.errors import ChapterFailed, DriftFound
 from runbook.records import record
 from runbook.records.history import History
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
-from runbook.rollout.finished import Finished
+from runbook.run.chapter import Chapter
+from runbook.run.rollout.finished import Finished
 from tests.support.running.opening import opener
 
 SITE = "name: practice\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"

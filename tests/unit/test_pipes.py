@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from runbook._util.pipes import pipeline
-from runbook.remote.ssh.shell import heredoc
+from runbook.hosts.ssh.shell import heredoc
 from tests.support.hosts.local import SHELLS
 from tests.support.needs import needs_program
 

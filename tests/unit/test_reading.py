@@ -11,15 +11,15 @@ import pytest
 
 from runbook import events
 from runbook._util.concurrency import run_concurrently
-from runbook.chapter import Chapter, section
 from runbook.chapters import Overview
-from runbook.facts.cache import cache
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.tunnel import Tunnel
-from runbook.running.run import ChapterRun
-from runbook.running.sections import ChapterMisused
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.hosts.facts.cache import cache
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.tunnel import Tunnel
+from runbook.run.chapter import Chapter, section
+from runbook.run.running.run import ChapterRun
+from runbook.run.running.sections import ChapterMisused
 from runbook.site import Site
 
 SITE = """

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook import settings
 from runbook.errors import ParameterError
+from runbook.site import settings
 
 
 def test_settings_are_optional(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

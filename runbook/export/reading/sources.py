@@ -338,7 +338,7 @@ def _add_image_settings(site: Site, content: SourceContent) -> None:
 
 def _add_task_sockets(site: Site, content: SourceContent) -> None:
     """Add the listening ports and the image settings of the running tasks, read over SSH, to `content`."""
-    from runbook.remote.hosts import Hosts
+    from runbook.engine.hosts import Hosts
 
     running = [(item, task) for item in content.workloads for task in _select_current_tasks(item.root.value)]
     if not running:

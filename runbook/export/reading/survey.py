@@ -8,15 +8,15 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from runbook.export.model import ImageFacts, TaskSockets
-from runbook.facts import FactUnknown, Found, HostFacts, Unknown
-from runbook.facts.containers import ContainerDetails, RunningContainers, running_containers
-from runbook.facts.images import InspectedImage
-from runbook.facts.listeners import ListeningSockets
-from runbook.facts.processes import TASK_ID, Environments, Processes
-from runbook.facts.system import ReaderId
+from runbook.hosts.facts import FactUnknown, Found, HostFacts, Unknown
+from runbook.hosts.facts.containers import ContainerDetails, RunningContainers, running_containers
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.listeners import ListeningSockets
+from runbook.hosts.facts.processes import TASK_ID, Environments, Processes
+from runbook.hosts.facts.system import ReaderId
 
 if TYPE_CHECKING:
-    from runbook.remote.hosts import Hosts
+    from runbook.engine.hosts import Hosts
 
 _LOOPBACK = re.compile(r"\[?(?:(?:::ffff:)?127\.|::1\]?$)")
 _EXECUTORS = ("mesos-executor", "mesos-docker-ex", "mesos-default-e", "mesos-health-ch", "mesos-logrotate")

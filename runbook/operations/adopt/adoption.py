@@ -8,10 +8,11 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
-from runbook.facts.as_found import AsFound
-from runbook.facts.system import SupportLevel
-from runbook.findings import Finding, Findings, Severity
+from runbook.hosts.facts.as_found import AsFound
+from runbook.hosts.facts.system import SupportLevel
 from runbook.operations.adopt import as_found, summary, writing
 from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.adopt.differences import differences
@@ -23,12 +24,11 @@ from runbook.operations.adopt.nightly import NightlyOptions
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.protection import missing_secrets
 from runbook.operations.adopt.workload import MarathonWorkload
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.services.overview.host_report import has_loopback_as_found
+from runbook.overview.host_report import has_loopback_as_found
 from runbook.site import ROLES, Role, Site
 from runbook.site.as_found import FLAG_PARAMETERS
 from runbook.site.overrides import OVERRIDABLE
+from runbook.views.findings import Finding, Findings, Severity
 
 NOT_COMPARED = "not compared with the parameters"
 ENTRIES = ("apps", "artifacts", "images")

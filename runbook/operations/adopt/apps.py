@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from runbook.findings import Finding, Severity
 from runbook.operations.adopt.mysql import INITIAL, MYSQL, AdoptedMySql, has_mysql_data, mysql_id, risks
 from runbook.secrets import SHORTEST, Place, mask_data, names_of_secrets
 from runbook.secrets.recognition import holds_secret
@@ -21,6 +20,7 @@ from runbook.services.marathon.apps.temporary import is_temporary
 from runbook.services.marathon.definitions import STATE, App
 from runbook.services.marathon.normal_form import image_of, port_mappings_of
 from runbook.site.mysql_definition import placeholders
+from runbook.views.findings import Finding, Severity
 
 ASSIGNED = range(10_000, 20_001)
 """The service ports that Marathon assigns (local_port_min, local_port_max)."""

@@ -6,8 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from runbook.errors import RunbookError
-from runbook.facts.as_found import AsFound, FirstReading
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts.as_found import AsFound, FirstReading
 from runbook.operations.adopt.draft import ClusterHost, Draft, Location
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import ZK_FILE
@@ -24,6 +23,7 @@ from runbook.site.as_found import FLAGS, displaced, flag_entry, found_on, with_p
 from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
 from runbook.site.values import is_scratch
+from runbook.views.findings import Finding, Severity
 
 UNDO = "the parameters have the running value: undo the edit on the host, or read the plan before an apply"
 """The hint for a setting with a parameter of its own that waits for a restart."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from runbook.findings import Finding, Severity
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section
 from runbook.operations.adopt.survey import DaemonSurvey
 from runbook.secrets.recognition import may_hold_secret
@@ -21,6 +20,7 @@ from runbook.services.zookeeper.config import DIRECTORIES, foreign_properties, f
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import why_refused
 from runbook.site.schema import SiteParameters
+from runbook.views.findings import Finding, Severity
 
 _DESCRIBED = ("https_port", "disable_http")
 """The flags of Marathon that parameters of the same name describe, and that the runbook leaves to others."""

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import DIFFERING, Status
+from runbook.engine.results import ApplyResult
 from runbook.errors import RunbookError
-from runbook.findings import Finding
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import DIFFERING, Status
-from runbook.remote.results import ApplyResult
-from runbook.services.overview.comparison import compared_sections
+from runbook.overview.comparison import compared_sections
 from runbook.site import Role, Site
+from runbook.views.findings import Finding
 
 _BAD = (*DIFFERING, Status.FAILED)
 

@@ -20,6 +20,8 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from runbook._util.concurrency import run_concurrently
+from runbook.engine.hosts import Hosts
+from runbook.hosts.ssh import routes
 from runbook.operations.adopt.listing import ListedDaemon, read_lists
 from runbook.operations.adopt.protection import protected
 from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
@@ -32,8 +34,6 @@ from runbook.operations.adopt.survey import (
     with_url,
     zookeeper_url,
 )
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh import routes
 from runbook.services.common.machines import is_numeric, is_relative, normal, owners, without_port
 from runbook.site import ROLES, Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config

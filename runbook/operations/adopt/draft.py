@@ -9,8 +9,7 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
-from runbook.facts.system import DaemonSupport, SupportLevel, support_for
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts.system import DaemonSupport, SupportLevel, support_for
 from runbook.operations.adopt.discovery import Discovery, is_address, members, unique_names
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.reports import DaemonAnswer
@@ -20,6 +19,7 @@ from runbook.services.common.versions import version_numbers
 from runbook.site import ROLES, Role
 from runbook.site.overrides import OVERRIDABLE, marathon_packaging
 from runbook.site.schema import SiteParameters
+from runbook.views.findings import Finding, Severity
 
 Value = TypeVar("Value")
 Section = dict[str, Any]

@@ -10,12 +10,12 @@ import re
 from collections.abc import Iterable, Mapping
 from functools import partial
 
-from runbook.findings import Finding, Severity
 from runbook.operations.adopt.as_found import UNDO
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, most_common, needs_allow_even
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.survey import HostSurvey, host_port, number
 from runbook.services.zookeeper.config import ServerLine
+from runbook.views.findings import Finding, Severity
 
 
 def zookeeper(draft: Draft) -> Section:

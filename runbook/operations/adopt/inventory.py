@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import pandas as pd
 
 from runbook._util.wording import plural
-from runbook.facts.system import DaemonSupport, SupportLevel
+from runbook.hosts.facts.system import DaemonSupport, SupportLevel
 from runbook.operations.adopt.discovery import Discovery, is_address
 from runbook.operations.adopt.draft import ClusterHost, Draft
 from runbook.operations.adopt.mysql import has_mysql_data, mysql_id

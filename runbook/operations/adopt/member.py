@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.contained import ContainedProcess
-from runbook.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
-from runbook.facts.processes import ProcessDetails
+from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.contained import ContainedProcess
+from runbook.hosts.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
+from runbook.hosts.facts.processes import ProcessDetails
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.zookeeper.config import ZooCfg

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.facts import Unknown
-from runbook.facts.system import SupportLevel
-from runbook.findings import Finding, Severity
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.system import SupportLevel
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.draft import Draft
 from runbook.operations.adopt.survey import DaemonSurvey
-from runbook.remote.hosts import Hosts
+from runbook.overview import leftovers
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, runs_docker
-from runbook.services.overview import leftovers
 from runbook.site import Role, Site
+from runbook.views.findings import Finding, Severity
 
 
 def mistakes(draft: Draft) -> Iterator[Finding]:

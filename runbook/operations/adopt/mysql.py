@@ -13,7 +13,6 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from runbook.findings import Finding, Severity
 from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.marathon.apps.temporary import is_temporary
 from runbook.services.marathon.definitions import App, differences, hosts_of, tied_to
@@ -37,6 +36,7 @@ from runbook.site.mysql_definition import (
 from runbook.site.schema import MYSQL_DOES_NOT_START, MYSQL_SYSTEM_DATABASES, MySqlParameters
 from runbook.site.source import Location
 from runbook.steps.images import repository
+from runbook.views.findings import Finding, Severity
 
 MYSQL = "mysql"
 """The default id of the app that the section `mysql` describes."""

@@ -11,18 +11,18 @@ from typing import Any
 
 import pyrage
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError, SecretError
-from runbook.facts.files import text_of
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts.files import text_of
 from runbook.operations.adopt.draft import Draft, Section
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.run.workspace import private, timers
 from runbook.secrets import Place, SecretReference, located_references, register
 from runbook.services.mysql.steps import data_host, secrets_directory
 from runbook.site import Site
 from runbook.site.mysql_definition import PASSWORD, ROOT_PASSWORD
 from runbook.store import Store
-from runbook.workspace import private, timers
+from runbook.views.findings import Finding, Severity
 
 KEY = "backup.key"
 """The name of the backups' key in the private directory."""

@@ -11,8 +11,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from runbook.facts.system import SupportLevel
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts.system import SupportLevel
 from runbook.operations.adopt import apps, containers
 from runbook.operations.adopt.as_found import keep_scratch_directories
 from runbook.operations.adopt.declared import declare
@@ -36,6 +35,7 @@ from runbook.site.mysql_definition import placeholders
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
 from runbook.site.values import why_unversioned
+from runbook.views.findings import Finding, Severity
 
 
 def parameters(discovery: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:

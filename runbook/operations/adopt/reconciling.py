@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from runbook.findings import Finding, Severity
 from runbook.operations.adopt.discovery import Discovery
 from runbook.operations.adopt.draft import ClusterHost
 from runbook.operations.adopt.survey import UNITS, HostSurvey
 from runbook.services.mesos.flags import MASTER
 from runbook.site import Role
+from runbook.views.findings import Finding, Severity
 
 _LISTS: dict[Role, str] = {
     "zookeeper": "the members of ZooKeeper",

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import first, plural
-from runbook.facts.system import SupportLevel
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts.system import SupportLevel
 from runbook.operations.adopt.inventory import FoundService, ServiceInventory
 from runbook.secrets import redact
 from runbook.site import ROLES
+from runbook.views.findings import Finding, Severity
 from runbook.views.lines import Line, paragraphs, plain
 from runbook.views.marks import MARKS
 

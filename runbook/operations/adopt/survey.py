@@ -13,21 +13,22 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any, TypeVar
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import AuthenticationRefused, StepFailed
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.daemons import ProcessSearch
-from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, UNIT, daemon_json
-from runbook.facts.files import FileDigest, matching_files, text_of
-from runbook.facts.listeners import ListeningSockets
-from runbook.facts.packages import InstalledPackage, RpmFile
-from runbook.facts.processes import Processes
-from runbook.facts.system import HostPlatform, Platform, Uname
-from runbook.facts.units import Unit
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.daemons import ProcessSearch
+from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD, UNIT, daemon_json
+from runbook.hosts.facts.files import FileDigest, matching_files, text_of
+from runbook.hosts.facts.listeners import ListeningSockets
+from runbook.hosts.facts.packages import InstalledPackage, RpmFile
+from runbook.hosts.facts.processes import Processes
+from runbook.hosts.facts.system import HostPlatform, Platform, Uname
+from runbook.hosts.facts.units import Unit
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.operations.adopt.containers import ContainerSurvey
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.state_directory import state_path
+from runbook.overview.leftovers import rsyslog_rules
 from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers
 from runbook.services.common.daemon.desired import declarable
 from runbook.services.common.daemon.flag_source import ConfiguredFlag
@@ -43,7 +44,6 @@ from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps
-from runbook.services.overview.leftovers import rsyslog_rules
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.zookeeper.config import ServerLine

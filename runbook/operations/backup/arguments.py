@@ -13,10 +13,10 @@ from typing import Annotated, NoReturn
 from pydantic import AfterValidator, PlainValidator, ValidationInfo
 
 from runbook._util.wording import first
+from runbook.engine.choices import BACKUP, Choices
 from runbook.errors import BackupError, ParameterError, SigningError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.engine.choices import BACKUP, Choices
 from runbook.services.marathon.normal_form import app_id
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site

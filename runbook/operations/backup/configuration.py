@@ -16,9 +16,15 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after, compare_values, unified_diff
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.results import BAD, ApplyResult
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError, StoreFull
 from runbook.events import Note
-from runbook.facts.fact import FactUnknown
+from runbook.hosts.facts.fact import FactUnknown
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, list_script, members
 from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.links import (
@@ -33,12 +39,6 @@ from runbook.operations.backup.links import (
 from runbook.operations.backup.newer_settings import find_newer_setting
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.start_files import start_files
-from runbook.remote.diff import before_after, compare_values, unified_diff
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.results import BAD, ApplyResult
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.streams import read_stream
 from runbook.secrets.words import names_secret_file
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.docker import steps as docker

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from runbook.facts import HostFacts
-from runbook.facts.containers import mounted_path
-from runbook.facts.files import FileText, FileTree, PathStatus
-from runbook.facts.paths import HostFile
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import mounted_path
+from runbook.hosts.facts.files import FileText, FileTree, PathStatus
+from runbook.hosts.facts.paths import HostFile
 from runbook.services.common.daemon.containers import DaemonContainer
 
 _DEFINING = ("Id", "Name", "Image", "Path", "Args", "Config", "HostConfig", "Mounts")

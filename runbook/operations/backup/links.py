@@ -9,12 +9,12 @@ from pathlib import PurePosixPath
 from typing import TypeVar
 
 from runbook._util.wording import size
-from runbook.facts import HostFacts
-from runbook.facts.disks import QuickUsage
-from runbook.facts.fact import FactUnknown
-from runbook.facts.files import PathStatus, RealPath
-from runbook.facts.packages import OwningPackage
-from runbook.facts.paths import HostFile
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.disks import QuickUsage
+from runbook.hosts.facts.fact import FactUnknown
+from runbook.hosts.facts.files import PathStatus, RealPath
+from runbook.hosts.facts.packages import OwningPackage
+from runbook.hosts.facts.paths import HostFile
 from runbook.operations.backup.archives import is_log
 from runbook.site import Site
 from runbook.steps.installing import from_packages

@@ -8,10 +8,10 @@ from dataclasses import replace
 from datetime import datetime
 
 from runbook.errors import BackupError
-from runbook.findings import Finding, Severity
 from runbook.site import Site
 from runbook.store import Backup, Store
 from runbook.store.ledger import LossLedger, StoredLoss, accepting_command
+from runbook.views.findings import Finding, Severity
 
 STORE_LOST = "backup.store-lost"
 

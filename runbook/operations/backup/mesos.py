@@ -17,11 +17,11 @@ from urllib.parse import quote
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.engine.diff import ABSENT, before_after
+from runbook.engine.gates.request import GateRequest
 from runbook.errors import NoLeader, ServiceError
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
-from runbook.remote.diff import ABSENT, before_after
-from runbook.remote.gates.request import GateRequest
 from runbook.services.mesos.client import MesosMaster, masters_of
 from runbook.services.mesos.election import RECOVERED
 from runbook.services.mesos.slave.maintenance import SCHEDULE

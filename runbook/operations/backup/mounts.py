@@ -5,8 +5,8 @@ from __future__ import annotations
 import posixpath
 from dataclasses import dataclass
 
-from runbook.facts.containers import ContainerDetails, running_containers
-from runbook.facts.host import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, running_containers
+from runbook.hosts.facts.host import HostFacts
 from runbook.services.common.host_data import Storage, data_volumes, is_host_access
 
 

@@ -11,11 +11,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
 from runbook.operations.backup.exclusions import is_excluded
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
 from runbook.store import Backup, BackupWriter
 from runbook.store.attempts import ItemChange
 from runbook.store.directory import StoreDirectory

@@ -7,6 +7,13 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.wording import first, plural
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome, Precondition, require
+from runbook.engine.gates.limit import ProposedChange
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.gates.rounds import ROUNDS, cleared
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
 from runbook.errors import GateRefused, RecordError, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.operations.backup.data.part import RESTORE_DATA
@@ -15,13 +22,6 @@ from runbook.operations.backup.part import Clearance, Difference, RestorablePart
 from runbook.operations.backup.saving import FATAL, announce, record_failure
 from runbook.operations.backup.undo import Plans, Undo
 from runbook.operations.operation import Operation
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.gates.limit import ProposedChange
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.gates.rounds import ROUNDS, cleared
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
 from runbook.store import Backup
 
 _BESIDE = {

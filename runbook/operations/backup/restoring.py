@@ -14,7 +14,9 @@ from typing import Annotated
 import pandas as pd
 
 from runbook._util.wording import plural
-from runbook.chapter import section
+from runbook.engine.changing import record_standing
+from runbook.engine.choices import BACKUP, record_choice
+from runbook.engine.modes import Mode
 from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
 from runbook.events import Note, NoteLevel, emit_note
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
@@ -33,9 +35,7 @@ from runbook.operations.backup.undo import UNTOUCHED, NothingToUndo, Undo, inter
 from runbook.operations.backup.znodes.others import OtherTrees, list_saved
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
-from runbook.remote.changing import record_standing
-from runbook.remote.engine.choices import BACKUP, record_choice
-from runbook.remote.modes import Mode
+from runbook.run.chapter import section
 from runbook.site.arguments import HostNames, Metavar, Names, StoreDirectory
 from runbook.store import Backup, Store
 from runbook.store.choosing import last

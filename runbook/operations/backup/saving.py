@@ -13,10 +13,13 @@ import pandas as pd
 from pydantic import StrictBool
 
 from runbook._util.wording import first, plural, size
-from runbook.chapter import section
+from runbook.engine.checks import CheckOutcome, CheckResult, check
+from runbook.engine.choices import BACKUP, record_choice
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
 from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed, StoreFull
 from runbook.events import Note, emit_note, emit_progress
-from runbook.findings import Finding
 from runbook.operations.backup import conclusions, loss_findings, lost_store
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.addresses import save_addresses
@@ -27,11 +30,7 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.records.record import parent_of
-from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.engine.choices import BACKUP, record_choice
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
+from runbook.run.chapter import section
 from runbook.secrets import mask
 from runbook.site import Site
 from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore
@@ -42,6 +41,7 @@ from runbook.store.directory import StoreDirectory
 from runbook.store.layout import MARKER
 from runbook.store.ledger import LossLedger, VanishedStore
 from runbook.store.proofs import ProofResult, keep_proofs
+from runbook.views.findings import Finding
 from runbook.views.tables import Table
 
 FATAL = (RecordError, LockHeld, LockUnavailable)

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from runbook.facts import FactUnknown, HostFacts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.operations.backup.definitions import definition, mounted_settings
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.named_files import NamedFiles

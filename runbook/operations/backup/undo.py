@@ -13,6 +13,8 @@ import pandas as pd
 from msgspec.structs import replace
 
 from runbook._util.wording import first
+from runbook.engine.changing import record_standing
+from runbook.engine.gates.request import GateRequest
 from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -20,8 +22,6 @@ from runbook.operations.backup.saving import save_parts
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.standing import RestoreStanding
 from runbook.operations.backup.undo_order import DATABASE, SavedRun, UndoOrder
-from runbook.remote.changing import record_standing
-from runbook.remote.gates.request import GateRequest
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.attempts import FORMAT, ItemChange, RestoreAttempt, unfinished_restores

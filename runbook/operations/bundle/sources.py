@@ -130,7 +130,7 @@ def _copy_source(scratch: Path) -> Path:
 
 def notebooks() -> list[Member]:
     """Return the notebooks of this runbook. Raises OSError."""
-    return list(below("notebooks", _PACKAGE / "workspace" / "files" / "notebooks"))
+    return list(below("notebooks", _PACKAGE / "run" / "workspace" / "files" / "notebooks"))
 
 
 def below(name: str, directory: Path) -> Iterator[Member]:

@@ -17,7 +17,6 @@ from kazoo.security import Permissions
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import ServiceError
-from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.zookeeper_session import session_of
@@ -25,6 +24,7 @@ from runbook.services.marathon.client import TIMEOUTS
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import PROTECTING
 from runbook.site import HostParameters, Role, Site
+from runbook.views.findings import Finding, Severity
 
 _FIREWALL = "or let only trusted machines reach this port"
 _CHANGING = Permissions.WRITE | Permissions.CREATE | Permissions.DELETE | Permissions.ADMIN

@@ -10,10 +10,10 @@ from pathlib import Path
 import humanize
 
 from runbook._util.wording import first, plural
-from runbook.causes.thresholds import Thresholds
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError
-from runbook.facts import Unknown
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts import Unknown
 from runbook.operations.backup.loss_findings import report_losses, report_unreadable
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.parts import PARTS
@@ -22,12 +22,12 @@ from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.backup.standing import RestoreStanding
 from runbook.operations.cluster_check.store_space import report_space
-from runbook.remote.hosts import Hosts
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
 from runbook.store.ledger import LossLedger
 from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import ProofResult, proofs_of, refuted
+from runbook.views.findings import Finding, Severity
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
 PROVE = "run `runbook backup verify DIR --restore SITE`"

@@ -13,16 +13,14 @@ import msgspec
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.decoding import from_builtins
-from runbook.causes import ClusterReading, baseline
-from runbook.causes.baseline import Baseline
-from runbook.causes.diagnosis import Diagnosis, check_everything, for_site
-from runbook.causes.thresholds import Thresholds
-from runbook.chapter import section
+from runbook.cluster.causes import ClusterReading, baseline
+from runbook.cluster.causes.baseline import Baseline
+from runbook.cluster.causes.diagnosis import Diagnosis, check_everything, for_site
+from runbook.cluster.causes.thresholds import Thresholds
 from runbook.errors import DriftFound
 from runbook.events import Note, emit_note
-from runbook.facts import Found
-from runbook.facts.system import ProgramVersion
-from runbook.findings import ComparedFindings, Finding, Findings, News, Severity
+from runbook.hosts.facts import Found
+from runbook.hosts.facts.system import ProgramVersion
 from runbook.operations.cluster_check import access, backups
 from runbook.operations.cluster_check.comparison import (
     SectionComparison,
@@ -36,7 +34,9 @@ from runbook.operations.cluster_check.measured import measured
 from runbook.operations.cluster_check.verdict import verdict
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
+from runbook.run.chapter import section
 from runbook.site import Site
+from runbook.views.findings import ComparedFindings, Finding, Findings, News, Severity
 from runbook.views.headroom import Gauge, Headroom
 
 _PLANNED = {("slave.in-maintenance", "app.slave-inactive")}

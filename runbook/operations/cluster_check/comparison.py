@@ -14,9 +14,9 @@ from datetime import UTC, datetime
 import msgspec
 
 from runbook._util.hashing import sha256
-from runbook.findings import ComparedFinding, Finding, News, Severity
 from runbook.secrets import mask
 from runbook.site.schema import AcceptedWarning
+from runbook.views.findings import ComparedFinding, Finding, News, Severity
 
 CLEAR_GROWTH = 1.5
 """The factor by which the measure of a finding must grow to be worse."""

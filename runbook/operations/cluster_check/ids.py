@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.causes.catalogue import causes_of
-from runbook.causes.diagnosis import NOT_EXAMINED
+from runbook.cluster.causes.catalogue import causes_of
+from runbook.cluster.causes.diagnosis import NOT_EXAMINED
 from runbook.errors import Problem
-from runbook.findings import NO_ACCESS_ID
 from runbook.site import Site
 from runbook.site.errors import did_you_mean
+from runbook.views.findings import NO_ACCESS_ID
 
 OWN_IDS = (
     "authentication.marathon-open",

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from runbook._util.concurrency import run_concurrently
-from runbook.causes import ClusterReading
+from runbook.cluster.causes import ClusterReading
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts
-from runbook.facts.system import BOOT_ID
-from runbook.services.overview.rules.disks import INODES, SPACE, log_sizes, used_disks
-from runbook.services.overview.rules.new_errors import STORED, collect_fingerprints
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.system import BOOT_ID
+from runbook.services.platform.rules.disks import INODES, SPACE, log_sizes, used_disks
+from runbook.services.platform.rules.new_errors import STORED, collect_fingerprints
 
 
 def measured(cluster: ClusterReading) -> dict[str, Any]:

@@ -9,8 +9,8 @@ from datetime import timedelta
 
 from runbook._util.wording import plural, size
 from runbook.errors import BackupError
-from runbook.findings import Finding, Severity
 from runbook.store import Backup, Store
+from runbook.views.findings import Finding, Severity
 
 _WEEK = timedelta(days=7)
 _NEARLY_FULL = 0.05

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 
 from runbook._util.wording import plural
-from runbook.findings import Finding, Severity, by_cause
+from runbook.views.findings import Finding, Severity, by_cause
 
 
 def verdict(

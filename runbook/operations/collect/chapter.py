@@ -12,13 +12,13 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural, size
-from runbook.causes import ClusterReading
-from runbook.causes.diagnosis import find_causes
-from runbook.chapter import section
+from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes.diagnosis import find_causes
+from runbook.engine.hosts import Output
+from runbook.engine.probes import skew
 from runbook.errors import CheckFailed
 from runbook.events import emit_progress
-from runbook.facts.lines import facts
-from runbook.findings import Finding, Findings
+from runbook.hosts.facts.lines import facts
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import mask_sources, masked
@@ -26,11 +26,11 @@ from runbook.operations.collect.sources import container_variables, containers_o
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
-from runbook.remote.hosts import Output
-from runbook.remote.probes import skew
+from runbook.run.chapter import section
 from runbook.site import HostParameters
 from runbook.site.arguments import HostNames, Moment, OperationArguments, Positive
 from runbook.views.cells import Cell
+from runbook.views.findings import Finding, Findings
 from runbook.views.tables import Table
 
 MEGABYTE = 1_000_000

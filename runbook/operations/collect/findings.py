@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from runbook._util.wording import first, plural
-from runbook.findings import Finding, Severity
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.operations.collect.timeline import Incident
+from runbook.views.findings import Finding, Severity
 
 
 def of_host(host: str, sources: Iterable[SourceOutput]) -> Iterator[Finding]:

@@ -12,9 +12,9 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from runbook.engine.probes import timed
+from runbook.hosts.ssh.shell import quote
 from runbook.operations.collect.sources import HostSource
-from runbook.remote.probes import timed
-from runbook.remote.ssh.shell import quote
 
 TIMED_OUT = (124, 137)
 """Exit statuses of `timeout`: the source was terminated, or killed because it ignored SIGTERM."""

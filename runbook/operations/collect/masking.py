@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from runbook.facts.processes import variables
+from runbook.hosts.facts.processes import variables
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.secrets import mask, mask_data
 from runbook.secrets.logs import list_secrets, mask_log

@@ -9,10 +9,10 @@ from pathlib import Path
 from markupsafe import Markup
 
 from runbook._util.wording import size
-from runbook.findings import Finding
 from runbook.operations.collect.timeline import Incident
 from runbook.records import templates
 from runbook.views import svg
+from runbook.views.findings import Finding
 from runbook.views.marks import Tone
 
 _LEFT, _WIDTH, _ROW = 150, 900, 24

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
 
-from runbook.causes import Area, KnownCause
-from runbook.causes.catalogue import causes_of
-from runbook.causes.cause import in_general
+from runbook.cluster.causes import Area, KnownCause
+from runbook.cluster.causes.catalogue import causes_of
+from runbook.cluster.causes.cause import in_general
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.site import Site
 

@@ -9,7 +9,11 @@ from functools import partial
 from itertools import takewhile
 
 from runbook._util.wording import first, plural
-from runbook.chapter import section
+from runbook.engine.checks import CheckOutcome, Precondition, unmet
+from runbook.engine.gates.limit import part_of_a_change
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import Note, emit_note
 from runbook.operations.drain.command import LABEL, command_lock, refuse_running_commands, run_command
@@ -21,11 +25,7 @@ from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
-from runbook.remote.checks import CheckOutcome, Precondition, unmet
-from runbook.remote.gates.limit import part_of_a_change
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
+from runbook.run.chapter import section
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers

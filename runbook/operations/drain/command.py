@@ -20,13 +20,13 @@ from dataclasses import replace
 from typing import IO
 
 from runbook._util.wording import duration
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import Precondition, require
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
 from runbook.errors import LockHeld, RecordError
 from runbook.events import Note, emit_note, emit_progress
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import Precondition, require
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
-from runbook.rollout.locks.lock_files import lock_files
+from runbook.run.rollout.locks.lock_files import lock_files
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.engine.gates.request import GateRequest
 from runbook.operations.drain.placement import Effect, TaskMove, consequences_table, data_at_stake
 from runbook.operations.drain.surplus import Surplus
-from runbook.remote.gates.request import GateRequest
 from runbook.services.common.daemon.costs import INTERRUPT
 from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.apps.deployments import CHANGE

@@ -6,9 +6,9 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from runbook.cluster.daemon import DAEMON_ROLES, daemon_of
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.operations.completeness import completeness
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
 from runbook.site import HostParameters, Role
 from runbook.site.roles import ROLES
 

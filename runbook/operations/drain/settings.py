@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.restart import lost_settings

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from runbook._util.wording import first, plural
+from runbook.engine.change import Change
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import StepFailed
 from runbook.events import emit_note
 from runbook.operations.drain.surplus import Scaling
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.model import MarathonApp

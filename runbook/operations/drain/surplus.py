@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 
 from pydantic import NonNegativeInt, TypeAdapter
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.marathon.model import MarathonApp
 from runbook.steps import Absent, File
 

@@ -11,7 +11,11 @@ from typing import Annotated
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
-from runbook.chapter import section
+from runbook.engine.checks import CheckOutcome, CheckResult, wait_for
+from runbook.engine.gates.limit import part_of_a_change
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import BAD, StepResult
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
 from runbook.operations.arguments import Validation
 from runbook.operations.completeness import completeness
@@ -23,11 +27,7 @@ from runbook.operations.drills.removal import removal
 from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEOVER, ClusterSnapshot, Scenario, is_lab
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
-from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
-from runbook.remote.gates.limit import part_of_a_change
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import BAD, StepResult
+from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.apps.next_start import require_images
 from runbook.services.marathon.client import Marathon

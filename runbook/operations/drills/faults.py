@@ -10,15 +10,15 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.daemons import main_pid
-from runbook.remote.engine.step import Step
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.daemons import main_pid
+from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, own_processes, refuse_containers

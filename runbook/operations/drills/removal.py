@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from runbook._util.wording import duration
-from runbook.remote.checks import CheckOutcome
+from runbook.engine.checks import CheckOutcome
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.slave.maintenance import MachineState
 from runbook.site import HostParameters

@@ -14,12 +14,12 @@ from ipaddress import ip_address, ip_network
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.engine.gates.cost import GateCost
+from runbook.engine.gates.request import GateRequest
 from runbook.errors import NoLeader
 from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table
 from runbook.operations.drain.plan import ending_tasks, leaving_data
 from runbook.operations.drills.removal import Removals
-from runbook.remote.gates.cost import GateCost
-from runbook.remote.gates.request import GateRequest
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import minor_version

@@ -5,12 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 
-from runbook.chapter import section
 from runbook.cluster.daemon import BY_HAND
+from runbook.engine.checks import CheckOutcome, CheckResult, Precondition
+from runbook.engine.gates.limit import part_of_a_change
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import DriftFound, HostUnreachable, StepFailed
-from runbook.facts import Found, Unknown
-from runbook.facts.units import Unit
-from runbook.findings import Findings
+from runbook.hosts.facts import Found, Unknown
+from runbook.hosts.facts.units import Unit
 from runbook.operations.arguments import PreviousFile, with_former_hosts
 from runbook.operations.completeness import completeness
 from runbook.operations.drain.chapter import SlaveOperation
@@ -19,11 +22,7 @@ from runbook.operations.members import masters, steps
 from runbook.operations.members.ensemble import EnsembleOperation
 from runbook.operations.members.transition import Members, Transition
 from runbook.records.conclusion import Conclusion
-from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
-from runbook.remote.gates.limit import part_of_a_change
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.run.chapter import section
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
@@ -53,6 +52,7 @@ from runbook.site import HostParameters
 from runbook.site.arguments import Names, OperationArguments
 from runbook.site.roles import ROLES
 from runbook.steps import Service
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 MEMBERS = "change-members"

@@ -16,24 +16,24 @@ from functools import partial
 from kazoo.exceptions import ConnectionLoss, NoAuthError
 
 from runbook._util.wording import plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.diff import before_after
+from runbook.engine.gates.limit import part_of_a_change
+from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
+from runbook.hosts.presence import Presence
 from runbook.operations.lost import CLAIM, PATIENCE
 from runbook.operations.members import steps
 from runbook.operations.members.transition import EnsembleStage, Members, Transition, check_restarts
 from runbook.operations.operation import Operation
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.gates.limit import part_of_a_change
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.presence import Presence
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.config import ZooCfg, member_differences, server_lines, zoo_cfg_path
-from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.install import installation
+from runbook.services.zookeeper.member_service import MemberService
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters, Site

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from runbook.facts import HostFacts
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.presence import Presence
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.presence import Presence
 from runbook.services.common import logs
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.client import masters_of

@@ -6,10 +6,10 @@ import posixpath
 from dataclasses import replace
 from functools import partial
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos.flags import MASTER, replicated_log
 from runbook.services.mesos.flags import directories as mesos_directories

@@ -7,8 +7,14 @@ from collections.abc import Iterator, Mapping
 import pandas as pd
 
 from runbook._util.wording import plural
-from runbook.chapter import section
+from runbook.engine.checks import NOT_ANSWERING, CheckOutcome, Precondition
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
+from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import StepFailed
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.operations.arguments import PreviousFile, Validation, previous_site, with_former_hosts
 from runbook.operations.lost import CLAIM, PATIENCE, LostHosts
 from runbook.operations.move_registry.steps import (
@@ -25,13 +31,7 @@ from runbook.operations.move_registry.steps import (
     tags_of,
 )
 from runbook.operations.operation import Operation
-from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, Precondition
-from runbook.remote.engine.targets import READ_ONLY_HINT
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
-from runbook.remote.ssh.state_directory import state_path
+from runbook.run.chapter import section
 from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter

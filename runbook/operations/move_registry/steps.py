@@ -9,17 +9,17 @@ from dataclasses import dataclass, field, replace
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.fact_step import FactStep
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note, emit_progress
-from runbook.facts import HostFacts
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.fact import AnyFact
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import Step
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.ssh.shell import quote
 from runbook.services.marathon.apps.deployments import CHANGE, NamedAppStep
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App

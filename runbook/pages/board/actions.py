@@ -12,10 +12,10 @@ from typing import Any
 
 from runbook._util.concurrency import poll
 from runbook._util.wording import plural
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
 from runbook.errors import AppLocked, StepFailed
 from runbook.events import Note, emit_note
-from runbook.remote.checks import Precondition
-from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.deployments import CHANGE, locate_app
 from runbook.services.marathon.apps.diagnose import explain_lock

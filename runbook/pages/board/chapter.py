@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
-from runbook.chapter import Chapter
 from runbook.pages.chapter import PageChapter
 from runbook.pages.gate import PageApproval
+from runbook.run.chapter import Chapter
 from runbook.services.marathon.client import Marathon
 from runbook.steps.api import ApiStep
 

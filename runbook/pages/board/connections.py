@@ -8,14 +8,14 @@ from contextlib import ExitStack
 from functools import cache
 from typing import Any, cast
 
-from runbook.causes.diagnosis import Diagnosis
+from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.hosts.ssh import routes
+from runbook.overview.status import ClusterStatus
 from runbook.pages.board import readers
 from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MarathonEvent, MesosState
-from runbook.remote.ssh import routes
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
-from runbook.services.overview.status import ClusterStatus
 from runbook.site import Role, Site
 
 Changed = Callable[[Source[Any]], None]
@@ -62,7 +62,7 @@ def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sour
 
 def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
     """Return a source, not yet started, that lists the containers of the Docker hosts over SSH every 15 seconds."""
-    from runbook.remote.hosts import Hosts
+    from runbook.engine.hosts import Hosts
 
     hosts = Hosts.of(site, "docker")
     return Source(

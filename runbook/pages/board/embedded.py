@@ -1,4 +1,4 @@
-"""One panel of the board in a cell of a chapter (`runbook.live.panels`). It only reads, and has no actions."""
+"""One panel of the board in a cell of a chapter (`runbook.run.live.panels`). It only reads, and has no actions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from typing import Any
 
 import ipywidgets
 
-from runbook.live.panels import PanelName
 from runbook.pages.board import markup, rows
 from runbook.pages.board.connections import sources_of
 from runbook.pages.board.labels import Labels
@@ -17,6 +16,7 @@ from runbook.pages.board.panel_tables import tabulate
 from runbook.pages.board.state import MesosState
 from runbook.pages.board.table import Column, DataTable, Row
 from runbook.pages.markup import quiet, style
+from runbook.run.live.panels import PanelName
 from runbook.site import Site
 from runbook.views.tables import Table
 

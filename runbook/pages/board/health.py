@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from runbook.causes.diagnosis import Diagnosis
-from runbook.findings import DEAD_HOST_ID
+from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.overview.daemon_states import SILENT, UNKNOWN, failure_state, instance_state, master_state
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import Containers, MarathonState, MastersState, MemberState, MesosState, RegistryState
 from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
-from runbook.services.overview.daemon_states import SILENT, UNKNOWN, failure_state, instance_state, master_state
 from runbook.site import Role, Site
+from runbook.views.findings import DEAD_HOST_ID
 
 
 @dataclass(frozen=True)

@@ -11,13 +11,13 @@ import ipywidgets
 from markupsafe import Markup
 
 from runbook._util.wording import duration
-from runbook.causes.diagnosis import Diagnosis
+from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.overview.daemon_states import failure_state, instance_state, master_state
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MarathonState, MastersState, MemberState, WaitingApp
 from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
-from runbook.services.overview.daemon_states import failure_state, instance_state, master_state
 from runbook.views.marks import MARKS, UNFINISHED, mark_of
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags

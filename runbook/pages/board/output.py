@@ -10,13 +10,13 @@ from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.logs import LogEnd
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.logs import LogEnd
 from runbook.secrets.logs import mask_log
 from runbook.services.mesos.slave.sandbox import output_file
 
 if TYPE_CHECKING:
-    from runbook.remote.hosts import Hosts
+    from runbook.engine.hosts import Hosts
 
 Stream = Literal["stdout", "stderr"]
 ReadOutput = Callable[[str, str, Stream, Collection[str]], str]

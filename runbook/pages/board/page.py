@@ -16,6 +16,7 @@ from typing import Any
 
 import ipywidgets
 
+from runbook.engine.modes import Mode
 from runbook.pages.board import charts, markup, rows
 from runbook.pages.board.actions import RollBack
 from runbook.pages.board.app_page import AppPage
@@ -31,7 +32,6 @@ from runbook.pages.markup import heading, quiet, style
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import button, row, set_visible
-from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 from runbook.views.topology import topology

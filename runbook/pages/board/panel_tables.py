@@ -10,8 +10,9 @@ from dataclasses import replace
 from typing import Any
 
 from runbook._util.wording import plural
-from runbook.live.panels import PanelName
+from runbook.overview.daemon_states import instance_state, master_state
 from runbook.pages.board.state import MarathonState, MastersState, MesosState, RegistryState
+from runbook.run.live.panels import PanelName
 from runbook.services.common.typed_table import typed_table
 from runbook.services.marathon.apps.own_apps import undeclared
 from runbook.services.marathon.instances.checks import Instances
@@ -19,7 +20,6 @@ from runbook.services.marathon.tables import list_apps
 from runbook.services.mesos.election import Election
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations, list_announced_addresses
-from runbook.services.overview.daemon_states import instance_state, master_state
 from runbook.services.registry.tables import REPOSITORIES, for_people
 from runbook.site import Site
 from runbook.views.tables import Table

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import duration
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.pages.board.sources import Publish
 from runbook.pages.board.state import (
     Containers,
@@ -40,7 +40,7 @@ from runbook.services.zookeeper.client import four_letter_word, parse_mntr, pars
 from runbook.site import HostParameters, Site
 
 if TYPE_CHECKING:
-    from runbook.remote.hosts import Hosts
+    from runbook.engine.hosts import Hosts
     from runbook.services.registry import Registry
 
 EVENTS = 500

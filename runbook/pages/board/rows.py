@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from runbook._util.wording import megabytes, number, size
+from runbook.overview.parts import DYING
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState
 from runbook.pages.board.table import Column, Row, Share
@@ -21,7 +22,6 @@ from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.tables import task_place
 from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import SlaveRecord
-from runbook.services.overview.parts import DYING
 from runbook.site.ports import PortRanges
 
 

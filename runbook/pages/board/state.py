@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from runbook.errors import RunbookError
+from runbook.overview.daemon_states import slave_state
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import Election, MasterView
 from runbook.services.mesos.model import ClusterState, SlaveRecord
-from runbook.services.overview.daemon_states import slave_state
 
 if TYPE_CHECKING:
     from runbook.services.docker.client import ContainerRecord

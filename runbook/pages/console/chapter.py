@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from runbook.engine.modes import Mode
 from runbook.pages.chapter import PageChapter
 from runbook.pages.gate import PageApproval
-from runbook.remote.modes import Mode
 from runbook.services.registry import Registry
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.site import Site

@@ -16,6 +16,7 @@ from typing import Any
 import ipywidgets
 
 from runbook._util.wording import plural
+from runbook.engine.modes import Mode
 from runbook.errors import RunbookError
 from runbook.pages.console import markup
 from runbook.pages.console.repository import RepositoryContent, RepositoryReader
@@ -27,7 +28,6 @@ from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import PagedList, button, row, set_visible
 from runbook.pages.workers import CancelToken, Worker
-from runbook.remote.modes import Mode
 from runbook.services.registry import Registry
 from runbook.services.registry.names import repository_name, tag_name
 from runbook.services.registry.tags import DeleteImage, TagImage

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from runbook import outcomes
 from runbook._util.wording import plural
+from runbook.engine import outcomes
+from runbook.engine.modes import Status
 from runbook.records.briefing import diffs
 from runbook.records.briefing.shared_changes import SharedChange, list_differences, list_standing_changes
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.effect import Motive
-from runbook.remote.modes import Status
 from runbook.views.changes import TEXTS, is_idle
 from runbook.views.lines import Line
 from runbook.views.marks import MARKS

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from runbook.findings import Finding, Severity, by_cause
 from runbook.records.briefing.shown import ShownRecord
+from runbook.views.findings import Finding, Severity, by_cause
 from runbook.views.lines import Line, plain
 from runbook.views.marks import MARKS
 from runbook.views.tables import WIDEST

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook import outcomes
-from runbook.outcomes import Outcome
+from runbook.engine import outcomes
+from runbook.engine.modes import NOT_SELECTED, Mode, Verdict
+from runbook.engine.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage, named
 from runbook.records.history import ChapterHistory
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, last_runs
-from runbook.remote.modes import NOT_SELECTED, Mode, Verdict
 from runbook.views.lines import Line
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook._util.wording import FURTHER_GATES
+from runbook.engine.gates.cost import GateCost
+from runbook.engine.gates.cost_text import CostText
+from runbook.engine.modes import Mode
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.journal import Entry
-from runbook.remote.gates.cost import GateCost
-from runbook.remote.gates.cost_text import CostText
-from runbook.remote.modes import Mode
 from runbook.views.lines import Line
 
 

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 import humanize
 
 from runbook._util.wording import first
-from runbook.findings import ComparedFinding, Finding, News, Severity, by_cause
 from runbook.records.briefing import findings
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.journal import Entry
+from runbook.views.findings import ComparedFinding, Finding, News, Severity, by_cause
 from runbook.views.lines import Line, paragraphs, plain
 from runbook.views.tables import WIDEST
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook._util.wording import first
-from runbook.outcomes import Outcome
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.section_history import expected_gates
-from runbook.remote.modes import Mode
 from runbook.views.changes import NAMED
 from runbook.views.lines import Line
 

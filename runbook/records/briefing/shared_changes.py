@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from runbook.outcomes import Outcome
+from runbook.engine.modes import DIFFERING, Mode, Status
+from runbook.engine.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.effect import Fate, MadeChange, Motive
 from runbook.records.history import ChapterHistory
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.modes import DIFFERING, Mode, Status
 from runbook.views.changes import ChangeText, group_hosts
 from runbook.views.values import changed_rows
 

@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from runbook import outcomes
 from runbook._util.paths import upwards
+from runbook.engine import outcomes
+from runbook.engine.modes import Mode
 from runbook.records.effect import NetEffect
 from runbook.records.history import ChapterHistory, History
 from runbook.records.links import Links
 from runbook.records.section_history import SectionHistory
-from runbook.remote.modes import Mode
 from runbook.views.changes import abridge_hosts
 from runbook.views.tables import WIDEST
 

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import ServiceError
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.presence import Presence, presence_of
-from runbook.remote.ssh import routes
+from runbook.hosts.presence import Presence, presence_of
+from runbook.hosts.ssh import routes
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.http.client import Timeouts
 from runbook.site import HostParameters, Site

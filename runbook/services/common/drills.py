@@ -15,17 +15,17 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from runbook._util.hashing import sha256
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckResult
+from runbook.engine.first_pass import require_fresh_facts
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import NOT_SELECTED
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts import Unknown
-from runbook.facts.files import text_of
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckResult
-from runbook.remote.first_pass import require_fresh_facts
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import NOT_SELECTED
-from runbook.remote.ssh.shell import heredoc, quote
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.files import text_of
+from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.site import Site
 from runbook.site.declared import DaemonRole
 

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
-from runbook.facts import Found, HostFacts, Missing, Unknown
-from runbook.facts.firewall import FilterRule, FilterRules, FilterTable, Packet
-from runbook.facts.names import NameAddresses
-from runbook.facts.reaching import ConnectionFault
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.connection import OPENING
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.firewall import FilterRule, FilterRules, FilterTable, Packet
+from runbook.hosts.facts.names import NameAddresses
+from runbook.hosts.facts.reaching import ConnectionFault
+from runbook.hosts.ssh.connection import OPENING
 from runbook.site import HostParameters
 
 Route = tuple[str, str, int]

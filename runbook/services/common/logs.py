@@ -10,12 +10,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.files import LinkStatus, PathStatus
-from runbook.facts.logs import JournalLines, LogEnd, MatchingLines
-from runbook.facts.processes import Process
-from runbook.facts.system import Clock
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.files import LinkStatus, PathStatus
+from runbook.hosts.facts.logs import JournalLines, LogEnd, MatchingLines
+from runbook.hosts.facts.processes import Process
+from runbook.hosts.facts.system import Clock
 from runbook.secrets import mask
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flags import Flags

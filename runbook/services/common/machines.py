@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.files import FileText
-from runbook.facts.names import Interfaces, resolved_names
-from runbook.facts.system import BOOT_ID, Uname
+from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.facts.names import Interfaces, resolved_names
+from runbook.hosts.facts.system import BOOT_ID, Uname
 
 _HOST_KEYS = (FileText(f"/etc/ssh/ssh_host_{kind}_key.pub") for kind in ("rsa", "ecdsa", "ed25519"))
 _IDENTITY = (FileText("/etc/machine-id"), BOOT_ID, *_HOST_KEYS)

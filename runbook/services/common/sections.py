@@ -7,11 +7,11 @@ from collections.abc import Callable
 import pandas as pd
 
 from runbook._util.wording import first
+from runbook.engine.checks import CheckOutcome, CheckResult, check
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import NOT_SELECTED, Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import RunbookError
-from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import NOT_SELECTED, Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
 from runbook.views.tables import Table
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
+from runbook.engine.checks import CheckOutcome, check
+from runbook.engine.guarding import daemon_support
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts.system import DaemonSupport, SupportLevel
-from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.engine.guarding import daemon_support
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts.system import DaemonSupport, SupportLevel
 
 
 def _find_unsupported_hosts(hosts: Hosts) -> dict[str, DaemonSupport]:

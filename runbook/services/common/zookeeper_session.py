@@ -9,10 +9,10 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
+from runbook.engine.checks import is_known_broken
 from runbook.errors import NotReady, ServiceError, TunnelFailed
-from runbook.remote.checks import is_known_broken
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.routed_kazoo import KazooClient, connection_errors
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.routed_kazoo import KazooClient, connection_errors
 from runbook.secrets import Secret
 from runbook.site import Site
 

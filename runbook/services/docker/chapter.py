@@ -7,15 +7,14 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import ClassVar
 
-from runbook.causes import Area
-from runbook.causes.areas import with_needs
-from runbook.chapter import section
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.areas import with_needs
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
 from runbook.errors import ServiceError
-from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
+from runbook.run.chapter import section
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.drills import distinct_settings, value_in_use
 from runbook.services.common.sections import record_unavailable, skipped
@@ -34,6 +33,7 @@ from runbook.services.mesos.slave.daemon import START, SlaveDaemon, restarts_end
 from runbook.site import Site
 from runbook.site.app_chapters import CLOCK, demonstrates
 from runbook.steps.images import apply_images
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"

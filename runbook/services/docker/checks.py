@@ -20,11 +20,11 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.first_pass import require_fresh_facts
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import ServiceError
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.first_pass import require_fresh_facts
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited, RunningContainer
 from runbook.services.marathon.apps.next_start import MissingImage, find_missing_images

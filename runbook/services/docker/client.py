@@ -16,20 +16,20 @@ from typing import Any, NamedTuple, Self
 
 import pandas as pd
 
-from runbook.facts import FactAnswer, FactUnknown, Found, HostFacts, Missing, Unknown
-from runbook.facts.containers import (
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import FactAnswer, FactUnknown, Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.containers import (
     ContainerLog,
     InspectedContainer,
     ListedContainer,
     RunningContainers,
     running_containers,
 )
-from runbook.facts.docker import UNIT, DockerInfo, DockerReport, is_switched_on
-from runbook.facts.files import FileText
-from runbook.facts.processes import TASK_ID
-from runbook.facts.system import Clock, Platform, support_for
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts.docker import UNIT, DockerInfo, DockerReport, is_switched_on
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.facts.processes import TASK_ID
+from runbook.hosts.facts.system import Clock, Platform, support_for
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.secrets import mask
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.services.docker.workload import AWAITED, Awaited, RunningContainer

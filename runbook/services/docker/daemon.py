@@ -7,14 +7,14 @@ from dataclasses import replace
 
 from runbook.cluster.daemon import Comparison, Daemon
 from runbook.cluster.judged_step import JudgedStep
-from runbook.facts import HostFacts
-from runbook.facts.docker import SETTINGS
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.restartable import Restartable
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts, Steps
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts, Steps
+from runbook.engine.modes import Mode
+from runbook.engine.restartable import Restartable
+from runbook.engine.results import ApplyResult, StepResult
+from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.common.daemon.reverting import with_reverted
 from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from runbook.causes import Area
-from runbook.causes.diagnosis import confirmed_causes
-from runbook.findings import Findings
-from runbook.remote.hosts import Hosts
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.diagnosis import confirmed_causes
+from runbook.engine.hosts import Hosts
 from runbook.site import Site
+from runbook.views.findings import Findings
 
 
 def explain(site: Site, hosts: Hosts) -> Findings:

@@ -12,9 +12,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.docker import (
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import (
     DAEMON_NAMES,
     DAEMON_WORD,
     LONG_OPTIONS,
@@ -24,9 +26,7 @@ from runbook.facts.docker import (
     daemon_options,
     docker_daemon,
 )
-from runbook.facts.files import text_of
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts.files import text_of
 from runbook.services.common.daemon.containers import running_daemons
 from runbook.services.common.daemon.costs import ACTIVATE, DROP, Cost, add_cost_gates, cost_of
 from runbook.services.common.daemon.hiding import shown

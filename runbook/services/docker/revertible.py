@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.docker import SETTINGS
-from runbook.facts.files import text_of
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.files import text_of
 from runbook.services.common.daemon.reverting import Revertible
 from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.writing import SHARED_LIST

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
-from runbook.facts.docker import SETTINGS, daemon_options
-from runbook.facts.lines import facts
+from runbook.hosts.facts.docker import SETTINGS, daemon_options
+from runbook.hosts.facts.lines import facts
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 
 REPORTED = {

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import check_name
+from runbook.engine.change import Change
+from runbook.engine.step import check_name
+from runbook.hosts.facts import HostFacts
 from runbook.site import HostParameters, Site
 from runbook.site.values import with_tag
 from runbook.steps.images import Image, familiar

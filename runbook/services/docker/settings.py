@@ -15,15 +15,15 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
-from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_options, docker_daemon
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, RealPath, text_of
-from runbook.facts.processes import ProcessDetails
-from runbook.facts.units import Unit
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after
+from runbook.engine.fact_step import FactStep
+from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_options, docker_daemon
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, RealPath, text_of
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.facts.units import Unit
 from runbook.services.common.daemon.settings import SettingStates
 from runbook.services.docker.running import REPORTED, settings_in_use
 from runbook.site.declared_rules import why_refused

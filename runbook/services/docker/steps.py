@@ -14,17 +14,17 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.diff import before_after
+from runbook.engine.restartable import DaemonReading
+from runbook.engine.step import ANYTHING, Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.docker import SETTINGS, UNIT
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import SETTINGS, UNIT
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings

@@ -12,13 +12,13 @@ from datetime import timedelta
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts import FactAnswer, Found, HostFacts, Unknown
-from runbook.facts.docker import UNIT
-from runbook.facts.images import ListedImage, ListedImages
-from runbook.facts.packages import PackageFiles
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import FactAnswer, Found, HostFacts, Unknown
+from runbook.hosts.facts.docker import UNIT
+from runbook.hosts.facts.images import ListedImage, ListedImages
+from runbook.hosts.facts.packages import PackageFiles
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.docker.client import (
     NOT_INSTALLED,
     EngineInfo,

@@ -10,10 +10,10 @@ import re
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.docker import SETTINGS
-from runbook.facts.files import PathStatus
-from runbook.facts.packages import ChangedFiles
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.packages import ChangedFiles
 from runbook.services.common.daemon.launch import NextStart
 from runbook.services.docker.restart import VARIABLES, DockerRestart, describe_options, is_packaged
 from runbook.services.versions.routes import Hop

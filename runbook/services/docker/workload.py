@@ -14,14 +14,14 @@ from dataclasses import dataclass, field, replace
 from typing import Self
 
 from runbook._util.wording import plural
-from runbook.facts import Found, HostFacts
-from runbook.facts.containers import ContainerDetails, InspectedContainer, RunningContainers
-from runbook.facts.docker import UNIT, DockerInfo, docker_daemon
-from runbook.facts.files import text_of
-from runbook.facts.processes import TASK_ID
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing
-from runbook.remote.ssh.state_directory import state_path
+from runbook.engine.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer, RunningContainers
+from runbook.hosts.facts.docker import UNIT, DockerInfo, docker_daemon
+from runbook.hosts.facts.files import text_of
+from runbook.hosts.facts.processes import TASK_ID
+from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.drill_kills import RESTARTED
 from runbook.steps.containers import TASK_PREFIX

@@ -11,14 +11,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from runbook.engine.change import Change
+from runbook.engine.step import ANYTHING
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.docker import SETTINGS, DaemonHelp
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import ANYTHING
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import SETTINGS, DaemonHelp
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryEntries
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.costs import add_cost_gates
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.docker.restart import QUERY, DockerRestart

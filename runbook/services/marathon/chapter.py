@@ -12,18 +12,17 @@ import pandas as pd
 from IPython.display import display
 
 from runbook._util.wording import first, plural
-from runbook.causes import Area
-from runbook.chapter import section
+from runbook.cluster.causes import Area
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts import Found, Missing
-from runbook.facts.packages import InstalledPackage
-from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult
+from runbook.hosts.facts import Found, Missing
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.run.chapter import section
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.drills import distinct_settings, value_in_use, why_off
 from runbook.services.common.host_data import host_data
@@ -46,6 +45,7 @@ from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import app_chapters
 from runbook.views.cells import time_cell, to_cells
 from runbook.views.distribution import Distribution
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 

@@ -40,8 +40,8 @@ from runbook.errors import (
     TlsFailed,
     TunnelFailed,
 )
-from runbook.remote.presence import Presence, presence_of
-from runbook.remote.ssh import routes
+from runbook.hosts.presence import Presence, presence_of
+from runbook.hosts.ssh import routes
 from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.http.client import Answer, Endpoint, HttpClient, Timeouts, join_failures

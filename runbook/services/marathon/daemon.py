@@ -10,14 +10,14 @@ from pathlib import Path
 
 from runbook.cluster.daemon import Comparison, Daemon
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.restartable import Restartable
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import RunbookError
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import Restartable
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host

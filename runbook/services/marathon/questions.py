@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from runbook.causes import Area, ClusterReading, question
-from runbook.causes.gaps import note
+from runbook.cluster.causes import Area, ClusterReading, question
+from runbook.cluster.causes.gaps import note
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.rollback import rollback_command

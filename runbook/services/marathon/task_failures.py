@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from runbook.causes import Area, Kind, KnownCause, logged
-from runbook.findings import Finding
+from runbook.cluster.causes import Area, Kind, KnownCause, logged
 from runbook.secrets import mask
 from runbook.services.registry import docker_errors
+from runbook.views.findings import Finding
 
 BOARD = "runbook board SITE"
 

@@ -6,12 +6,12 @@ from typing import ClassVar
 
 import pandas as pd
 
-from runbook.chapter import Chapter
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import ProgramVersion
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.system import ProgramVersion
+from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.run.chapter import Chapter
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.mesos import steps

@@ -22,7 +22,7 @@ from urllib.parse import urljoin, urlsplit
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, TunnelFailed, UnexpectedAnswer
-from runbook.remote.ssh import routes
+from runbook.hosts.ssh import routes
 from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.http.client import Answer, HttpClient, Timeouts, join_failures
 from runbook.services.mesos.election import MasterView, address_of, uptime_of

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.services.common.daemon.addresses import connection_file, ip_of
 from runbook.services.common.daemon.configured import connected, in_place
 from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings, seen_from

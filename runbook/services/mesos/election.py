@@ -27,9 +27,9 @@ from typing import Any
 from kazoo.client import KazooClient
 
 from runbook.errors import RunbookError, UnexpectedAnswer
-from runbook.findings import Finding, Severity
 from runbook.services.common.zookeeper_session import read_children
 from runbook.services.mesos import election_causes as causes
+from runbook.views.findings import Finding, Severity
 
 _MASTER = re.compile(r"json\.info_\d{10}")
 _REPLICA = re.compile(r"\d{10}")

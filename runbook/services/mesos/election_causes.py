@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from runbook.causes import Kind, KnownCause
+from runbook.cluster.causes import Kind, KnownCause
 from runbook.errors import RunbookError
-from runbook.findings import Finding, Severity
+from runbook.views.findings import Finding, Severity
 
 
 def _define_symptom(name: str, cause: str, hint: str, severity: Severity = Severity.PROBLEM) -> KnownCause:

@@ -12,13 +12,13 @@ from datetime import timedelta
 from functools import partial
 
 from runbook._util.hashing import sha256
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
 from runbook.errors import UnexpectedAnswer
-from runbook.facts import HostFacts
-from runbook.facts.daemons import DAEMON_PROCESSES
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, FileTree
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.desired import declared_settings

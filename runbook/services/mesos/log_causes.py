@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import Kind, KnownCause
-from runbook.findings import ApplyCommand
+from runbook.cluster.causes import Kind, KnownCause
 from runbook.services.mesos.log_lines import DESTROYED
+from runbook.views.findings import ApplyCommand
 
 _RECORDED = "recorded from Mesos 0.28.0"
 LOG = "journalctl -n 50 --no-pager SYSLOG_IDENTIFIER={program}"

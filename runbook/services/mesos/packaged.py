@@ -9,9 +9,9 @@ from typing import ClassVar
 
 from runbook.cluster.daemon import Daemon
 from runbook.cluster.judged_step import JudgedStep
-from runbook.remote.engine.restartable import Restartable
-from runbook.remote.engine.step import Step
-from runbook.remote.results import ApplyResult
+from runbook.engine.restartable import Restartable
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.mesos import configuration
 from runbook.services.mesos.flags import flag_source

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.causes import Area, ClusterReading, question
-from runbook.causes.gaps import note
+from runbook.cluster.causes import Area, ClusterReading, question
+from runbook.cluster.causes.gaps import note
 from runbook.errors import NoLeader, RunbookError, ServiceError
 from runbook.services.common.http.client import Timeouts
 from runbook.services.common.zookeeper_session import session_of

@@ -18,9 +18,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from runbook.facts import HostFacts
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
+from runbook.engine.change import Change
+from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.drift import DaemonPaths, ForeignFlags, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import Flags

@@ -17,14 +17,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from runbook._util.wording import first, plural
-from runbook.facts import FactAnswer, Found, HostFacts, Missing, Unknown
-from runbook.facts.containers import ContainerDetails, InspectedContainer, ListedContainer, RunningContainers
-from runbook.facts.processes import Environments, Process
-from runbook.facts.system import ReaderId
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing, app_of
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing, app_of
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import FactAnswer, Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer, ListedContainer, RunningContainers
+from runbook.hosts.facts.processes import Environments, Process
+from runbook.hosts.facts.system import ReaderId
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, with_data
 

@@ -14,9 +14,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
-from runbook.facts.paths import HostFile
-from runbook.facts.system import HelpText
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.system import HelpText
 from runbook.services.common.daemon.flag_source import ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.protection import without_digest

@@ -7,17 +7,16 @@ from collections.abc import Callable
 import pandas as pd
 from IPython.display import display
 
-from runbook.causes import Area
-from runbook.causes.areas import with_needs
-from runbook.chapter import section
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.areas import with_needs
+from runbook.engine.checks import NOT_ANSWERING, CheckOutcome, CheckResult
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import NOT_SELECTED, Mode
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError
-from runbook.findings import Findings
-from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, CheckResult
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import NOT_SELECTED, Mode
-from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.routes import route_note
+from runbook.hosts.ssh.routes import route_note
+from runbook.run.chapter import section
 from runbook.services.common.drills import why_off
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
@@ -34,6 +33,7 @@ from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
 from runbook.site.mysql_additions import is_published
 from runbook.steps.images import apply_images
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 _SUSPENDED = "mysql.definition has no instance"

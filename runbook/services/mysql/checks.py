@@ -18,10 +18,10 @@ from typing import Any
 
 import pandas as pd
 
+from runbook.engine.checks import NOT_ANSWERING, CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
-from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.silence import list_silent_hosts
+from runbook.hosts.ssh.silence import list_silent_hosts
 from runbook.services.common.host_data import SANDBOX
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.client import Marathon

@@ -21,6 +21,7 @@ from typing import Any
 import pymysql
 from pymysql.constants import CR, ER
 
+from runbook.engine.hosts import Output
 from runbook.errors import (
     ConnectionCut,
     EndpointTimeout,
@@ -32,9 +33,8 @@ from runbook.errors import (
     StatementRefused,
     UnexpectedAnswer,
 )
-from runbook.remote.hosts import Output
-from runbook.remote.ssh.routes import Opener, open_connection
-from runbook.remote.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.routes import Opener, open_connection
+from runbook.hosts.ssh.shell import heredoc, quote
 from runbook.secrets import Secret
 from runbook.site import Site
 

@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from runbook._util.concurrency import poll
 from runbook.errors import HostDiskFull, NotReady, StepFailed
-from runbook.remote.executions.execution import Language
-from runbook.remote.executions.recording import NewExecution
-from runbook.remote.ssh.full_disks import DOCKER_ROOT, NO_SPACE, explain_failure, find_full_disk, require_room
-from runbook.remote.ssh.streams import Dialogue
+from runbook.hosts.executions.execution import Language
+from runbook.hosts.executions.recording import NewExecution
+from runbook.hosts.ssh.full_disks import DOCKER_ROOT, NO_SPACE, explain_failure, find_full_disk, require_room
+from runbook.hosts.ssh.streams import Dialogue
 from runbook.secrets import mask
 from runbook.services.mysql.client import CONNECT_TIMEOUT
 from runbook.services.mysql.dumps import CLIENT, ContainedServer

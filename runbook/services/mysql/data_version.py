@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from runbook.facts import HostFacts
-from runbook.facts.contents import FileStart
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries, FileText
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.contents import FileStart
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryEntries, FileText
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.routes import GUIDE, Hop, line
 from runbook.services.versions.table import Component, Refusal, dotted, of_image, unsupported

@@ -8,10 +8,10 @@ from functools import partial
 
 import pandas as pd
 
-from runbook.facts.files import PathStatus
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts.files import PathStatus
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp

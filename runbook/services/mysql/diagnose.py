@@ -5,18 +5,18 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.containers import AllContainers, InspectedContainer
-from runbook.facts.contents import FilesContaining
-from runbook.facts.files import FileText
-from runbook.findings import Finding, Findings, Severity
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import AllContainers, InspectedContainer
+from runbook.hosts.facts.contents import FilesContaining
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mysql.steps import data_host, secrets_directory
 from runbook.site import Site
 from runbook.site.mysql_additions import password_variables
+from runbook.views.findings import Finding, Findings, Severity
 
 
 def _find_exposures(site: Site, host: HostFacts) -> Iterator[tuple[str, str]]:

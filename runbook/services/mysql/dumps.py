@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from runbook._util.wording import plural
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, NotReady
-from runbook.facts.containers import ContainerDetails, mounted_path
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.full_disks import DOCKER_ROOT
-from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import heredoc, quote
-from runbook.remote.ssh.streams import read_stream, write_stream
+from runbook.hosts.facts.containers import ContainerDetails, mounted_path
+from runbook.hosts.ssh.full_disks import DOCKER_ROOT
+from runbook.hosts.ssh.session import SshSession
+from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.streams import read_stream, write_stream
 from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import SqlItem, encoded

@@ -13,17 +13,17 @@ from functools import cached_property
 
 import pandas as pd
 
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome, CheckResult, Precondition, check, require
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
 from runbook.errors import RunbookError
 from runbook.events import Note, emit_note
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.drills import RememberedDrill
 from runbook.services.common.host_data import data_volumes, host_data

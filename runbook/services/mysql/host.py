@@ -7,14 +7,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import NotFound, RunbookError
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
-from runbook.facts.docker import docker_daemon
-from runbook.facts.files import DirectoryEntries
-from runbook.facts.images import InspectedImage
-from runbook.facts.processes import TASK_ID, variables
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.containers import AllContainers, ContainerDetails, InspectedContainer
+from runbook.hosts.facts.docker import docker_daemon
+from runbook.hosts.facts.files import DirectoryEntries
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.processes import TASK_ID, variables
 from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql import data_version

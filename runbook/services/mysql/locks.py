@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from runbook._util.wording import first, plural
-from runbook.remote.checks import CheckOutcome
+from runbook.engine.checks import CheckOutcome
 from runbook.services.mysql.connections import ClientNames, connections, holder_ids
 from runbook.services.mysql.console import DEADLOCK, LOCKED, SqlConsole, SqlFailed
 from runbook.services.mysql.items import SqlItem

@@ -11,9 +11,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.presence import Presence, presence_of
+from runbook.hosts.presence import Presence, presence_of
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.tables import placed_tasks

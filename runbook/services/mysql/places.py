@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.files import PathStatus
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.files import PathStatus
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.normal_form import app_id

@@ -16,10 +16,9 @@ from typing import TypeVar
 
 import pandas as pd
 
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, ServiceError
-from runbook.findings import Finding, Severity
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.fit import slaves_of
@@ -35,6 +34,7 @@ from runbook.services.mysql.host import DataHost, MySqlContainer, shares
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
 from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.site import MYSQL_DOES_NOT_START, Site
+from runbook.views.findings import Finding, Severity
 
 T = TypeVar("T")
 

@@ -28,16 +28,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from runbook._util.wording import plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.fact_step import FactStep
+from runbook.engine.step import Step
 from runbook.errors import ParameterError, ServiceError
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries, PathStatus
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import Step
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryEntries, PathStatus
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.images import image_step
 from runbook.services.marathon.client import Marathon

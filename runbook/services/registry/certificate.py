@@ -26,7 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from runbook._util.paths import read_regular
 from runbook.errors import ParameterError, Problem
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
 from runbook.site import Site
 
 CHAIN_LENGTH = 8

@@ -11,16 +11,15 @@ import pandas as pd
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
-from runbook.causes import Area
-from runbook.chapter import section
+from runbook.cluster.causes import Area
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import RunbookError, ServiceError
-from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
+from runbook.run.chapter import section
 from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.common.systems import with_systemd
@@ -46,6 +45,7 @@ from runbook.site import HostParameters
 from runbook.steps import api
 from runbook.steps.images import apply_images
 from runbook.steps.permissions import ClosedToOthers
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 LISTED = 500

@@ -20,22 +20,22 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook._util.wording import plural, size
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.limit import ProposedChange
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import NOT_SELECTED, Mode, Status
+from runbook.engine.probes import values
+from runbook.engine.results import StepResult
 from runbook.errors import NotFound, RunbookError, ServiceError
-from runbook.facts import HostFacts
-from runbook.facts.images import InspectedImage
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.gates.limit import ProposedChange
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import NOT_SELECTED, Mode, Status
-from runbook.remote.probes import values
-from runbook.remote.results import StepResult
-from runbook.remote.ssh.heartbeat import BEATING
-from runbook.remote.ssh.routes import route_note
-from runbook.remote.ssh.shell import decoded, heredoc, quote
-from runbook.remote.ssh.silence import list_silent_hosts
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.ssh.heartbeat import BEATING
+from runbook.hosts.ssh.routes import route_note
+from runbook.hosts.ssh.shell import decoded, heredoc, quote
+from runbook.hosts.ssh.silence import list_silent_hosts
 from runbook.secrets import mask
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate

@@ -48,7 +48,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.events import reported
-from runbook.remote.ssh import routes
+from runbook.hosts.ssh import routes
 from runbook.secrets import Secret
 from runbook.services.common.http.client import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
 from runbook.services.registry.auth import RegistryAuth

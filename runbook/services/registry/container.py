@@ -10,11 +10,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook._util.concurrency import run_concurrently
+from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError
-from runbook.facts import FactUnknown, Found, HostFacts, Unknown
-from runbook.facts.containers import ContainerLog, InspectedContainer, RunningContainers
-from runbook.facts.listeners import Listener, listeners
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, Found, HostFacts, Unknown
+from runbook.hosts.facts.containers import ContainerLog, InspectedContainer, RunningContainers
+from runbook.hosts.facts.listeners import Listener, listeners
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.site import HostParameters
 from runbook.steps.container_drift import variables

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import KnownCause
+from runbook.cluster.causes import KnownCause
 from runbook.secrets import mask
 from runbook.services.registry import proxy
 

@@ -27,7 +27,7 @@ from runbook.errors import (
     TlsMismatch,
     TooManyRequests,
 )
-from runbook.remote.presence import cause_of
+from runbook.hosts.presence import cause_of
 from runbook.services.common.http.client import Answer
 
 MAKE_WRITABLE = (

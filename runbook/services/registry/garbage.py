@@ -27,21 +27,21 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from runbook._util.pipes import pipeline
 from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, check
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode
+from runbook.engine.probes import values
+from runbook.engine.probing import plan_alone
+from runbook.engine.step import Step
+from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts.lines import facts
-from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import plan_alone
-from runbook.remote.engine.step import Step
-from runbook.remote.engine.targets import READ_ONLY_HINT
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
-from runbook.remote.probes import values
-from runbook.remote.ssh.heartbeat import BEATING
-from runbook.remote.ssh.shell import quote
-from runbook.rollout import signals
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts.lines import facts
+from runbook.hosts.ssh.heartbeat import BEATING
+from runbook.hosts.ssh.shell import quote
+from runbook.run.rollout import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry

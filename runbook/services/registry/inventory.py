@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from runbook._util.wording import first
+from runbook.engine.checks import NOT_ANSWERING
 from runbook.errors import NameInvalid, RegistryReadOnly, RequestMalformed, ServiceError, StepFailed, UnexpectedAnswer
-from runbook.remote.checks import NOT_ANSWERING
 from runbook.secrets import mask
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StoredFiles

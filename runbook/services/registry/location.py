@@ -19,10 +19,10 @@ from typing import Any
 
 import yaml
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.container_files import ContainerFile
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.container_files import ContainerFile
 from runbook.steps.container_drift import variables
 from runbook.steps.container_host import named_container, publishers
 from runbook.steps.container_options import ContainerMount, mounts

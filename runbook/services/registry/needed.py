@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from runbook._util.wording import first
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.remote.hosts import Hosts
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.services.registry.inventory import RegistryInventory

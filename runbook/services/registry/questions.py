@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from runbook.causes import Area, ClusterReading, question
-from runbook.causes.gaps import note
+from runbook.cluster.causes import Area, ClusterReading, question
+from runbook.cluster.causes.gaps import note
 from runbook.errors import ServiceError
 from runbook.services.common.http.client import Timeouts
 from runbook.services.registry.client import Registry

@@ -10,14 +10,14 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook._util.pipes import pipeline
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts import Found, HostFacts
-from runbook.facts.container_files import EditedPaths, RegistryFiles
-from runbook.facts.containers import InspectedContainer, RunningContainers
-from runbook.facts.docker import DockerInfo
-from runbook.facts.files import PathStatus, RealPath
-from runbook.remote.engine.change import Change
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.container_files import EditedPaths, RegistryFiles
+from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.files import PathStatus, RealPath
+from runbook.hosts.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables

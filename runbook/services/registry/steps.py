@@ -23,18 +23,18 @@ from pathlib import PurePosixPath
 import bcrypt
 
 from runbook._util.hashing import sha256
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after
+from runbook.engine.modes import Mode
+from runbook.engine.restartable import DaemonReading, Restartable
+from runbook.engine.step import ANYTHING, Step
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts import Found, HostFacts
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.docker import SETTINGS, UNIT, DockerInfo
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries, PathStatus
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.modes import Mode
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.docker import SETTINGS, UNIT, DockerInfo
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryEntries, PathStatus
+from runbook.hosts.ssh.shell import quote
 from runbook.secrets import Secret
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.common.versions import version_numbers

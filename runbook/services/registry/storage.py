@@ -12,11 +12,11 @@ import re
 from collections.abc import Iterator
 
 from runbook._util.hashing import sha256
-from runbook.causes import KnownCause
-from runbook.findings import Finding
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
+from runbook.cluster.causes import KnownCause
+from runbook.engine.probes import values
+from runbook.hosts.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT
+from runbook.views.findings import Finding
 
 DEADLINE = 600.0
 """Seconds for reading all link files."""

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 import pandas as pd
 
 from runbook._util.wording import first
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
 from runbook.services.registry.client import Registry
 from runbook.services.registry.names import ImageName, image_reference
 from runbook.services.registry.tables import read_images

@@ -24,10 +24,10 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook._util.hashing import sha256
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options
-from runbook.facts.files import FileDigest, FileText, text_of
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options
+from runbook.hosts.facts.files import FileDigest, FileText, text_of
 from runbook.services.common.daemon.unit_file import assignments, service_lines, split_words
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker.client import DaemonState

@@ -9,8 +9,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from runbook._util.wording import first
+from runbook.engine.hosts import Hosts
 from runbook.errors import ServiceError, StepFailed
-from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.docker.client import daemon_states
 from runbook.services.marathon.client import Marathon

@@ -6,16 +6,15 @@ from collections.abc import Callable
 
 import pandas as pd
 
-from runbook.causes import Area
-from runbook.chapter import Chapter, section
+from runbook.cluster.causes import Area
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import NOT_SELECTED
+from runbook.engine.results import ApplyResult
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
-from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import NOT_SELECTED
-from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.port_forward import forward_command, local_port
-from runbook.remote.ssh.routes import route_note, through_ssh
+from runbook.hosts.ssh.port_forward import forward_command, local_port
+from runbook.hosts.ssh.routes import route_note, through_ssh
+from runbook.run.chapter import Chapter, section
 from runbook.services.common.sections import selected_for
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
@@ -23,6 +22,7 @@ from runbook.services.registry_web import checks, steps
 from runbook.services.registry_web.client import web_ui
 from runbook.site import Site
 from runbook.steps.images import apply_images
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 START_DEADLINE = 150.0

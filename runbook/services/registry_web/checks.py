@@ -8,7 +8,7 @@ from itertools import islice
 import pandas as pd
 
 from runbook._util.wording import first, plural
-from runbook.remote.checks import CheckOutcome
+from runbook.engine.checks import CheckOutcome
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry_web.client import PAGES, Listing, read_listing, web_ui

@@ -17,12 +17,12 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, matching_files, text_of
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import check_path
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
+from runbook.engine.step import check_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, matching_files, text_of
 from runbook.steps.units import ReportOnlyStep
 
 MAIN = "/etc/rsyslog.conf"

@@ -14,13 +14,13 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.probes import values
+from runbook.engine.step import Step
 from runbook.errors import ParameterError
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
 from runbook.services.common.logs import DELIVERY_CHECK
 from runbook.services.syslog.order import RuleOrder
 from runbook.site import ROLES as ALL_ROLES

@@ -5,10 +5,10 @@ Sources: rpm(8); docker-ce.spec, which obsoletes docker-engine.
 
 from __future__ import annotations
 
-from runbook.facts import Found, HostFacts
-from runbook.facts.docker import DockerInfo
-from runbook.facts.files import PathStatus
-from runbook.facts.packages import InstalledPackage, OwningPackage
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.packages import InstalledPackage, OwningPackage
 from runbook.steps.daemons import DOCKER_PACKAGES
 from runbook.steps.installing import has_packages, package_manager
 

@@ -9,15 +9,15 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes, main_pid
-from runbook.facts.files import FileText, PathStatus, matching_files
-from runbook.facts.options import parse_flags
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.processes import Process, Processes
-from runbook.facts.system import Clock
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes, main_pid
+from runbook.hosts.facts.files import FileText, PathStatus, matching_files
+from runbook.hosts.facts.options import parse_flags
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.processes import Process, Processes
+from runbook.hosts.facts.system import Clock
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.versions.docker_package import docker_packages, installed_docker
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site

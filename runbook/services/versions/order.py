@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from runbook.remote.checks import CheckOutcome, Precondition, check, unmet
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition, check, unmet
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
 from runbook.services.versions.routes import GUIDE, Hop, is_older, line, route

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
-from runbook.facts.yum import Offer
-from runbook.findings import Finding, Severity
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.yum import Offer
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.docker_package import storage_driver
 from runbook.services.versions.inventory import (
@@ -27,6 +26,7 @@ from runbook.services.versions.table import CGROUP_V2, Component, Refusal, confl
 from runbook.site import HostParameters, Site, zookeeper_archive
 from runbook.steps import yum
 from runbook.steps.installing import DOCKER, MARATHON, MESOS, instead_of_installing, package_manager
+from runbook.views.findings import Finding, Severity
 
 _UNITS = {Component.MESOS: MESOS, Component.MARATHON: MARATHON, Component.DOCKER: DOCKER}
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook.facts import HostFacts
-from runbook.facts.packages import installed_version
-from runbook.remote.checks import Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import UPGRADE
-from runbook.remote.ssh.shell import quote
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
+from runbook.engine.gates.approval import UPGRADE
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.packages import installed_version
+from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.steps import package_mark
 from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.versions.order import UpgradeOrder

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.files import FileText, text_of
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import FileText, text_of
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.member import entries
 from runbook.site import HostParameters, Site

@@ -12,15 +12,15 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import PathStatus
-from runbook.facts.units import NO_UNIT, Enablement, Unit
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import Step
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit
+from runbook.hosts.ssh.shell import quote
 from runbook.services.zookeeper.config import PROCESS, pid_file
 from runbook.services.zookeeper.member import HostMember, boot_starters
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE, make_directory

@@ -8,20 +8,19 @@ from functools import partial
 import pandas as pd
 from IPython.display import display
 
-from runbook.causes import Area
-from runbook.chapter import Chapter, section
+from runbook.cluster.causes import Area
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.first_pass import FreshFactsNeeded
+from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.events import Note, emit_note
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.logs import LogEnd
-from runbook.findings import Findings
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.logs import LogEnd
 from runbook.records import record
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.step import Step
-from runbook.remote.first_pass import FreshFactsNeeded
-from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
+from runbook.run.chapter import Chapter, section
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
@@ -46,6 +45,7 @@ from runbook.services.zookeeper.running import (
 )
 from runbook.services.zookeeper.steps import identity, settings
 from runbook.site import HostParameters
+from runbook.views.findings import Findings
 from runbook.views.tables import Table
 
 _LINES = 5

@@ -11,8 +11,8 @@ import time
 from dataclasses import dataclass
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
-from runbook.remote import trace
-from runbook.remote.ssh.routes import name_hosts, open_connection
+from runbook.hosts import trace
+from runbook.hosts.ssh.routes import name_hosts, open_connection
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from runbook.cluster.daemon import daemon_of
-from runbook.facts import FactUnknown, Unknown
-from runbook.facts.files import text_of
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
+from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts.files import text_of
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.flag_source import ZK_FILE, FlagSource
 from runbook.services.common.daemon.refusals import RefusedSettings

@@ -8,13 +8,13 @@ from functools import cached_property, partial
 
 from runbook.cluster.daemon import Comparison, Daemon
 from runbook.cluster.judged_step import JudgedStep
-from runbook.facts import HostFacts
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.restartable import Restartable
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.restartable import Restartable
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.first_start import holds_on_all
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.reverting import with_reverted

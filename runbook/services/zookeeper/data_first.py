@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from runbook.remote.checks import CheckOutcome
+from runbook.engine.checks import CheckOutcome
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.config import VotingRule
 

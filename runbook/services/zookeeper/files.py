@@ -22,18 +22,18 @@ from fnmatch import fnmatchcase
 from runbook._util.hashing import sha256
 from runbook._util.pipes import pipeline
 from runbook._util.wording import first
-from runbook.facts import HostFacts
-from runbook.facts.files import DirectoryEntries, FileText, PathStatus, text_of
-from runbook.facts.paths import HostFile
-from runbook.facts.users import DeniedPaths, UserName, reader_name
-from runbook.findings import Finding
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import DirectoryEntries, FileText, PathStatus, text_of
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.users import DeniedPaths, UserName, reader_name
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, entries, is_directory
 from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.site import Site
 from runbook.steps.services import started_at
+from runbook.views.findings import Finding
 
 _SETTINGS = ("zookeeper-env.sh", "java.env", "log4j.properties", "logback.xml")
 _SCRIPTS = ("bin/zkEnv.sh", "bin/zkServer.sh")

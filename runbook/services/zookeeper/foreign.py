@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.findings import Finding
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
 from runbook.secrets import mask
 from runbook.services.common.daemon.reverting import Revertible
 from runbook.services.common.precautions import KEEP_QUORUM
@@ -19,6 +18,7 @@ from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.running import RunningMember, running_members
 from runbook.services.zookeeper.steps import service
 from runbook.site import Site
+from runbook.views.findings import Finding
 
 
 @dataclass(frozen=True)

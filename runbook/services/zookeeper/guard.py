@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path

@@ -9,18 +9,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.fact_step import FactStep
+from runbook.engine.step import ANYTHING, Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries, FileDigest, FileText, PathStatus, text_of
-from runbook.facts.users import UserName
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import heredoc, quote
-from runbook.remote.ssh.state_directory import Upload, artifact_path
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryEntries, FileDigest, FileText, PathStatus, text_of
+from runbook.hosts.facts.users import UserName
+from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component
 from runbook.services.zookeeper import process

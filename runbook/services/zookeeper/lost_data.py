@@ -12,8 +12,8 @@ import re
 from dataclasses import dataclass
 from typing import Self
 
-from runbook.facts.processes import ProcessDetails
-from runbook.facts.system import Clock
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.facts.system import Clock
 from runbook.services.zookeeper.checks import EnsembleMember
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.member import HostMember, entries

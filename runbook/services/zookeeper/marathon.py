@@ -10,13 +10,13 @@ import uuid
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, CheckResult, check, wait_for
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode
 from runbook.errors import EndpointUnreachable, NotFound, RunbookError, TunnelFailed
 from runbook.events import Note, emit_note
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode
 from runbook.services.marathon.apps.deployments import ELECTION, follow
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import AppChange, Marathon

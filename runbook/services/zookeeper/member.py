@@ -15,14 +15,14 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cached_property
 
-from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import DirectoryEntries, FileText, FileTree, PathStatus, RealPath, text_of
-from runbook.facts.names import resolved_names
-from runbook.facts.paths import HostFile
-from runbook.facts.processes import CommandLines, Process, ProcessDetails
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.facts.users import reader_name
+from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import DirectoryEntries, FileText, FileTree, PathStatus, RealPath, text_of
+from runbook.hosts.facts.names import resolved_names
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.processes import CommandLines, Process, ProcessDetails
+from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.hosts.facts.users import reader_name
 from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.process import OWN_UNIT, START_COMMAND, UNIT_FILE

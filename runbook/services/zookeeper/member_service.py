@@ -7,17 +7,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.cluster.daemon import BY_HAND
+from runbook.engine.change import Change
+from runbook.engine.diff import Differences, before_after
+from runbook.engine.restartable import DaemonReading
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, PathStatus
-from runbook.facts.logs import LogEnd
-from runbook.facts.processes import ProcessDetails
-from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, PathStatus
+from runbook.hosts.facts.logs import LogEnd
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.costs import add_cost_gates, add_foreign_gate, add_start_gates
 from runbook.services.common.daemon.flag_source import ZK_FILE

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from runbook.facts import Missing
-from runbook.facts.reaching import ConnectionFault
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Missing
+from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.links import Link, Route, try_routes
 from runbook.services.zookeeper.checks import Ensemble

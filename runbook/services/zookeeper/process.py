@@ -7,7 +7,7 @@ Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; proc(5); systemd.unit(5) o
 
 from __future__ import annotations
 
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
 from runbook.services.zookeeper.config import PROCESS, pid_file, zoo_cfg_path
 from runbook.site import Site
 from runbook.steps import CommandService

@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from runbook._util.concurrency import run_concurrently
-from runbook.causes import Area, ClusterReading, question
-from runbook.causes.gaps import Obstacle, note
+from runbook.cluster.causes import Area, ClusterReading, question
+from runbook.cluster.causes.gaps import Obstacle, note
 from runbook.errors import UnexpectedAnswer
 from runbook.services.zookeeper.checks import ComparedData, Ensemble
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr

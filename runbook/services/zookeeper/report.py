@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from runbook.facts import HostFacts
-from runbook.facts.files import FileEnds, text_of
-from runbook.facts.logs import LogEnd
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import FileEnds, text_of
+from runbook.hosts.facts.logs import LogEnd
 from runbook.secrets import mask
 from runbook.services.zookeeper.config import ServerLine, pid_file, same_path
 from runbook.services.zookeeper.member import (

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.concurrency import poll
+from runbook.engine.hosts import Hosts
+from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ServiceError, StepFailed
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.files import FileText, PathStatus, text_of
-from runbook.remote.engine.targets import READ_ONLY_HINT
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.files import FileText, PathStatus, text_of
 from runbook.services.common.daemon.loaded_file import backup_at
 from runbook.services.common.daemon.settings import Setting, SettingStates, settings_of
 from runbook.services.common.precautions import KEEP_QUORUM

@@ -6,23 +6,20 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import PathStatus
-from runbook.remote.diff import Differences
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
+from runbook.engine.change import Change
+from runbook.engine.diff import Differences
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.ssh.shell import quote
 from runbook.services.zookeeper import boot, process
 from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import PROCESS, myid_path, pid_file, server_lines, zoo_cfg_path
-from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.member import HostMember
-from runbook.services.zookeeper.member_service import WRITTEN_TOGETHER as WRITTEN_TOGETHER
-from runbook.services.zookeeper.member_service import ManagedMember
-from runbook.services.zookeeper.member_service import MemberService as MemberService
+from runbook.services.zookeeper.member_service import ManagedMember, MemberService
 from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.services.zookeeper.running import RunningSettings
 from runbook.services.zookeeper.writing import DeclaredKeys, Settings

@@ -7,10 +7,10 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
 from runbook.services.common.daemon.costs import add_cost_gates
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.common.machines import MachineReport

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.operations.backup.database import part as database
-from runbook.remote.hosts import Hosts
 from runbook.services.mysql import console
 from runbook.services.mysql.dumps import ContainedServer
 from tests.support.hosts.loopback import keep_state_at_home, running

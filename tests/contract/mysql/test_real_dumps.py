@@ -23,9 +23,9 @@ import pytest
 
 from rehearsal.waiting import until
 from runbook.errors import BackupError, HostUnreachable, NotReady
+from runbook.hosts.ssh.streams import Dialogue
 from runbook.operations.backup.database import part as database
 from runbook.operations.backup.database import saving as database_saving
-from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import Secret
 from runbook.services.mysql import console, rows
 from runbook.services.mysql.checks import Placement

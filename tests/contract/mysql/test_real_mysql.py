@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.hosts import Output
 from runbook.errors import EndpointUnreachable, LoginRefused, NotFound
-from runbook.findings import Finding
-from runbook.remote.hosts import Output
 from runbook.secrets import Secret
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import ClientAnswer, Placement
@@ -22,6 +21,7 @@ from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.rules import clients
 from runbook.services.mysql.rules.server import of_log
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.programs.mysql import Mysqld, installation
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own

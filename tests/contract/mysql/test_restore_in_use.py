@@ -18,6 +18,8 @@ import pytest
 
 from rehearsal.waiting import until
 from runbook import events
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.modes import Mode
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.operations.backup.database.holding import HeldTables
 from runbook.operations.backup.database.restoring import DatabaseRestore
@@ -27,8 +29,6 @@ from runbook.operations.backup.database.staging import Staging
 from runbook.operations.backup.database.switch import TableSwitch
 from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.undo import Undo
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.modes import Mode
 from runbook.services.mysql import console, locks
 from runbook.services.mysql.connections import ClientNames
 from runbook.services.mysql.console import SqlConsole

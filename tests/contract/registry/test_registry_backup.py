@@ -16,11 +16,11 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, EndpointUnreachable, HostDiskFull, StepFailed
 from runbook.operations.backup.registry.part import RegistryPart, SavedRegistry
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.move_registry.steps import all_tags, tags_of
-from runbook.remote.hosts import Hosts
 from runbook.services.registry import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.manifests import SCHEMA1_SIGNED

@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 import requests
 
+from runbook.engine.checks import CheckOutcome, check
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
 from runbook.errors import CheckFailed, EndpointUnreachable, StepFailed
-from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry import Registry, garbage
 from runbook.services.registry.garbage import CollectGarbage, dry_run

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode
 from runbook.errors import DigestMismatch
 from runbook.operations.move_registry.steps import CopiedTags, tags_of
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode
 from runbook.services.registry import Registry
 from runbook.steps import api
 from tests.support.programs.registry import Pusher, digest, layer, running

@@ -14,7 +14,7 @@ import pytest
 import requests
 
 from runbook import secrets
-from runbook.causes import ClusterReading
+from runbook.cluster.causes import ClusterReading
 from runbook.errors import (
     AccessDenied,
     CertificateRefused,
@@ -23,8 +23,8 @@ from runbook.errors import (
     RegistryReadOnly,
     TlsMismatch,
 )
+from runbook.overview.status import ClusterStatus
 from runbook.secrets import Secret
-from runbook.services.overview.status import ClusterStatus
 from runbook.services.registry import Registry, survey, tags_table
 from runbook.services.registry.rules import server
 from runbook.site import Site

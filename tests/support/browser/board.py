@@ -8,7 +8,9 @@ from typing import Any
 
 import ipywidgets
 
-from runbook.causes.diagnosis import Diagnosis
+from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import EndpointUnreachable, GateRefused
 from runbook.pages.board.connections import Sources, sources_of
 from runbook.pages.board.labels import Labels
@@ -17,10 +19,8 @@ from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MemberState
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.marathon.client import Marathon
-from runbook.services.overview.rules.access import UNREACHABLE
+from runbook.services.platform.rules.access import UNREACHABLE
 from runbook.site import Site
 from runbook.steps import api
 

@@ -11,11 +11,11 @@ from typing import Any, Self
 
 import pytest
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import HostUnreachable, NotFound
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.operations.drain.surplus import SIZES
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import ClusterState

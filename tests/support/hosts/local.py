@@ -12,15 +12,15 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fetching import script_of
-from runbook.remote.engine.probing import ProbedState
-from runbook.remote.engine.step import Step
-from runbook.remote.ssh.shell import Frame, Piece, TranscriptReader, compose, new_marker
-from runbook.remote.ssh.state_directory import state_path
+from runbook.engine.applying.fetching import script_of
+from runbook.engine.change import Change
+from runbook.engine.probing import ProbedState
+from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.ssh.shell import Frame, Piece, TranscriptReader, compose, new_marker
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.steps import Lines
 
 ME = pwd.getpwuid(os.getuid()).pw_name

@@ -16,13 +16,13 @@ import paramiko
 import pytest
 import yaml
 
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.ssh import session
-from runbook.remote.ssh.connection import connect
-from runbook.remote.ssh.login import Login
-from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import Frame, Piece, TranscriptReader
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.hosts.ssh import session
+from runbook.hosts.ssh.connection import connect
+from runbook.hosts.ssh.login import Login
+from runbook.hosts.ssh.session import SshSession
+from runbook.hosts.ssh.shell import Frame, Piece, TranscriptReader
 from runbook.site import HostParameters, Site
 from tests.support.hosts.ssh_server import Load, SshServer
 
@@ -166,9 +166,9 @@ def connect_late(deadline: float, monkeypatch: pytest.MonkeyPatch) -> None:
             time.sleep(0.05)
         return connection
 
-    monkeypatch.setattr("runbook.remote.ssh.session.connect", slowly)
+    monkeypatch.setattr("runbook.hosts.ssh.session.connect", slowly)
 
 
 def keep_state_at_home(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let scripts stage, lock and back up in the directory in which they run."""
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", "state")
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", "state")

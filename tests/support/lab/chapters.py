@@ -19,11 +19,11 @@ import pytest
 import yaml
 
 from runbook._util.concurrency import poll
-from runbook.chapter import Chapter
+from runbook.engine.gates.consent import Consent
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
-from runbook.remote.gates.consent import Consent
-from runbook.rollout.approvals.plan_limit import limit_of
-from runbook.rollout.supervision import Supervisor, Terms, supervising
+from runbook.run.chapter import Chapter
+from runbook.run.rollout.approvals.plan_limit import limit_of
+from runbook.run.rollout.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances.checks import Instances, MarathonFramework
 from runbook.services.mesos.master.checks import MasterEnsemble
@@ -124,10 +124,10 @@ def run_notebook(
         suppress(*tolerated),
         _closing(variables),
     ):
-        patch.setattr("runbook.remote.checks.poll", poll_longer)
+        patch.setattr("runbook.engine.checks.poll", poll_longer)
         patch.setattr(services, "STEADY", BRIEFLY)
         if isinstance(chapter, int) and mode != "apply":
-            patch.setattr("runbook.running.run.is_batch", lambda: True)
+            patch.setattr("runbook.run.running.run.is_batch", lambda: True)
         for cell in nbformat.read(path, as_version=4).cells:
             if cell.cell_type == "code":
                 exec(cell.source, variables)
@@ -177,7 +177,7 @@ def _closing(variables: Mapping[str, object]) -> Iterator[None]:
 def at_once() -> Iterator[None]:
     """Evaluate checks only once. A check that a test expects to fail would otherwise wait for its deadline."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+        patch.setattr("runbook.engine.checks.poll", lambda ask, **options: ask())
         yield
 
 

@@ -14,8 +14,8 @@ from typing import Any
 import yaml
 
 from rehearsal import Lab, Node
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.services.docker import steps as docker_steps
 from runbook.services.registry import Registry
 from runbook.site import Site

@@ -27,14 +27,34 @@ import pytest
 
 import runbook
 from runbook._util.hashing import sha256
-from runbook.chapter import Chapter
 from runbook.cluster.judged_step import JudgedStep
-from runbook.facts import Fact
-from runbook.facts.containers import ContainerDetails
-from runbook.facts.host import FactBatch
-from runbook.facts.packages import ProvidedVersions, Providers
-from runbook.facts.processes import ProcessDetails
-from runbook.facts.system import ReaderId
+from runbook.engine.applying.fetching import script_of
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.probes import timed
+from runbook.engine.restartable import DaemonReading
+from runbook.engine.restarting.rollback import FormerDaemon
+from runbook.engine.step import Step
+from runbook.engine.undo import host_note
+from runbook.engine.undo.former_files import FormerFile, KeptFile, keeping
+from runbook.engine.undo.life_cycle import HostUndo
+from runbook.hosts.facts import Fact
+from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.facts.packages import ProvidedVersions, Providers
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.facts.system import ReaderId
+from runbook.hosts.ssh import relay, vantage
+from runbook.hosts.ssh.full_disks import measure_script
+from runbook.hosts.ssh.heartbeat import BEATING
+from runbook.hosts.ssh.login import Login
+from runbook.hosts.ssh.session import exclusive_prologue
+from runbook.hosts.ssh.shell import Piece, compose, heredoc, question
+from runbook.hosts.ssh.state_directory import Upload, artifact_path
+from runbook.hosts.ssh.streams import KEEP_INPUT, TAKE_INPUT, with_input
+from runbook.hosts.ssh.sudo import SUDO_TEXT
+from runbook.hosts.ssh.uploads import placing
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.data.mount_point import MountedDirectory
@@ -51,30 +71,10 @@ from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
 from runbook.operations.move_registry.steps import retired_container
-from runbook.remote.engine import host_note
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fetching import script_of
-from runbook.remote.engine.former_files import FormerFile, KeptFile, keeping
-from runbook.remote.engine.life_cycle import HostUndo
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.rollback import FormerDaemon
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.probes import timed
-from runbook.remote.ssh import relay, vantage
-from runbook.remote.ssh.full_disks import measure_script
-from runbook.remote.ssh.heartbeat import BEATING
-from runbook.remote.ssh.login import Login
-from runbook.remote.ssh.session import exclusive_prologue
-from runbook.remote.ssh.shell import Piece, compose, heredoc, question
-from runbook.remote.ssh.state_directory import Upload, artifact_path
-from runbook.remote.ssh.streams import KEEP_INPUT, TAKE_INPUT, with_input
-from runbook.remote.ssh.sudo import SUDO_TEXT
-from runbook.remote.ssh.uploads import placing
-from runbook.rollout import anchors
-from runbook.rollout.locks import host_lock
-from runbook.rollout.locks.holder import Holder
+from runbook.run.chapter import Chapter
+from runbook.run.rollout import anchors
+from runbook.run.rollout.locks import host_lock
+from runbook.run.rollout.locks.holder import Holder
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.containers import DaemonContainer
@@ -119,8 +119,8 @@ from runbook.services.registry_web import steps as web_steps
 from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import boot as zookeeper_boot
 from runbook.services.zookeeper import steps as zookeeper
-from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.install import Installation, installation
+from runbook.services.zookeeper.member_service import MemberService
 from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
 from runbook.steps import files as steps
@@ -429,20 +429,20 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     return {
         "operations.backup.software.archives._save_files": lambda: software_archives.zookeeper_scripts(site)[0],
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
-        "services.overview.rules.clocks.clock_offset": lambda: timed(":"),
-        "services.overview.host_report.ask": lambda: timed(":"),
+        "services.platform.rules.clocks.clock_offset": lambda: timed(":"),
+        "overview.host_report.ask": lambda: timed(":"),
         "operations.members.chapter._check_ssh": lambda: ":",
         "operations.drills.faults.InjectedFault.undo": ask(
             lambda hosts: faults.frozen(site, DRILLS["host"]).undo(hosts, host.name, "record")
         ),
-        "remote.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
-        "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
-        "chapter.Chapter.run_command": lambda: ":",
-        "remote.hosts.Hosts.run": lambda: ":",
-        "remote.hosts.Hosts.run_own": lambda: ":",
-        "remote.hosts.Hosts.run_recorded": lambda: ":",
-        "rollout.anchors.log": lambda: anchors.log_script(anchor),
-        "rollout.anchors.logged": lambda: anchors.LOGGED,
+        "engine.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
+        "engine.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
+        "run.chapter.Chapter.run_command": lambda: ":",
+        "engine.hosts.Hosts.run": lambda: ":",
+        "engine.hosts.Hosts.run_own": lambda: ":",
+        "engine.hosts.Hosts.run_recorded": lambda: ":",
+        "run.rollout.anchors.log": lambda: anchors.log_script(anchor),
+        "run.rollout.anchors.logged": lambda: anchors.LOGGED,
         "services.common.drills.RememberedDrill._run_on_managed_hosts": ask(
             lambda hosts: RememberedDrill(hosts, "x", 0)._save_result(note)
         ),

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from runbook.facts import Unknown
-from runbook.facts.container_files import ContainerFile
-from runbook.facts.files import FileDigest
-from runbook.facts.packages import PackageVersion, RpmFile
-from runbook.facts.system import HelpText
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.container_files import ContainerFile
+from runbook.hosts.facts.files import FileDigest
+from runbook.hosts.facts.packages import PackageVersion, RpmFile
+from runbook.hosts.facts.system import HelpText
 from runbook.operations.adopt.discovery import Access, Discovery, members
 from runbook.operations.adopt.survey import HostSurvey, daemon_steps
 from runbook.services.common.daemon.addresses import ip_of

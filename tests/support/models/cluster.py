@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from runbook.causes import ClusterReading
-from runbook.causes.rule import Rule
-from runbook.facts import HostFacts, Unknown
-from runbook.findings import Finding
+from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes.rule import Rule
+from runbook.hosts.facts import HostFacts, Unknown
 from runbook.services.common.rules.guarded import refused_apply, refused_start
 from runbook.services.zookeeper.questions import divergence
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.models.host import ModelHost
 
 

@@ -6,19 +6,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from runbook.facts import Unknown
-from runbook.facts.container_files import ContainerFile, ContainerText, EditedPaths
-from runbook.facts.containers import (
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.container_files import ContainerFile, ContainerText, EditedPaths
+from runbook.hosts.facts.containers import (
     ContainerDetails,
     ContainerLog,
     InspectedContainer,
     ListedContainer,
     RunningContainers,
 )
-from runbook.facts.docker import DockerInfo, DockerReport
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.facts.listeners import ListeningSocket, ListeningSockets
-from runbook.facts.logs import LogLines
+from runbook.hosts.facts.docker import DockerInfo, DockerReport
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.facts.listeners import ListeningSocket, ListeningSockets
+from runbook.hosts.facts.logs import LogLines
 from tests.support.models.host import ModelHost
 
 Inspected = Mapping[str, Any]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.remote.engine.step import Step
+from runbook.engine.step import Step
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit, FlagSource
 from runbook.services.common.daemon.flags import Flags

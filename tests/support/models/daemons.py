@@ -10,7 +10,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Mapping
 
-from runbook.facts.logs import LogLines, MatchingLines
+from runbook.hosts.facts.logs import LogLines, MatchingLines
 from runbook.services.common.daemon.start_script import Shell
 from tests.support.models.host import STARTED, ModelHost
 

@@ -6,16 +6,16 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from runbook.facts import Unknown
-from runbook.facts.containers import (
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import (
     AllContainers,
     ContainerDetails,
     InspectedContainer,
     ListedContainer,
     RunningContainers,
 )
-from runbook.facts.docker import DockerInfo, DockerReport
-from runbook.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.facts.docker import DockerInfo, DockerReport
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
 from tests.support.models.host import ModelHost
 
 PACKAGED = "/usr/lib/systemd/system/docker.service"

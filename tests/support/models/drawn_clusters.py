@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Any
 
-from runbook.facts.system import HelpText
+from runbook.hosts.facts.system import HelpText
 from runbook.services.zookeeper.config import PROCESS
 from tests.support.models.containers import with_containers
 from tests.support.models.daemons import LATER, install_marathon, install_mesos, start, write_unit

@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
 from tests.support.paths import PAYLOADS
 
 Printed = Fetched | Unknown | Callable[[FactBatch], Fetched]
@@ -30,7 +30,7 @@ def printing(outputs: Mapping[type, Printed] | Unknown, name: str = "") -> HostF
 def on_hosts(patch: pytest.MonkeyPatch, outputs: Callable[[str], Mapping[type, Printed] | Unknown]) -> None:
     """Let `Hosts.ask` and `Hosts.examine` find these outputs, by the name of the host."""
     patch.setattr(
-        "runbook.remote.hosts.host_facts", lambda session, mode: printing(outputs(session.name), session.name)
+        "runbook.engine.hosts.host_facts", lambda session, mode: printing(outputs(session.name), session.name)
     )
 
 
@@ -40,7 +40,7 @@ def unit_shown(active: str, load: str = "loaded") -> Fetched:
 
 
 def files_shown(files: Mapping[str, str | None]) -> Fetched:
-    """Return the output of a script of `facts/paths.py` for these files. None is a file that does not exist."""
+    """Return the output of a script of `hosts/facts/paths.py` for these files. None is a file that does not exist."""
     words = []
     for path, text in {**files, "/proc/uptime": "1.00 1.00\n"}.items():
         if text is not None:

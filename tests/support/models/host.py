@@ -9,10 +9,13 @@ from typing import Any
 
 import pytest
 
-from runbook.facts import Found, HostFacts, Missing, Unknown
-from runbook.facts.containers import AllContainers, RunningContainers
-from runbook.facts.fact import AnyFact, FactAnswer
-from runbook.facts.files import (
+from runbook.engine.change import Change
+from runbook.engine.probing import ProbedState, plan_step
+from runbook.engine.step import Step
+from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.containers import AllContainers, RunningContainers
+from runbook.hosts.facts.fact import AnyFact, FactAnswer
+from runbook.hosts.facts.files import (
     DirectoryEntries,
     FileDigest,
     FileEnds,
@@ -23,11 +26,11 @@ from runbook.facts.files import (
     RealPath,
     WrongLabel,
 )
-from runbook.facts.firewall import FilterRules
-from runbook.facts.listeners import ListeningSocket, ListeningSockets
-from runbook.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles, PackageVersion
-from runbook.facts.paths import HostFile
-from runbook.facts.processes import (
+from runbook.hosts.facts.firewall import FilterRules
+from runbook.hosts.facts.listeners import ListeningSocket, ListeningSockets
+from runbook.hosts.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles, PackageVersion
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.processes import (
     CommandLines,
     Environments,
     OpenFiles,
@@ -37,14 +40,11 @@ from runbook.facts.processes import (
     ProcessTable,
     ProcessWords,
 )
-from runbook.facts.reaching import ConnectionFault
-from runbook.facts.system import Clock, ClockReading, HostPlatform, Platform, ReaderId, SystemName, Uname
-from runbook.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit, UnitState
-from runbook.facts.users import DeniedPaths, UserName
-from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import ProbedState, plan_step
-from runbook.remote.engine.step import Step
+from runbook.hosts.facts.reaching import ConnectionFault
+from runbook.hosts.facts.system import Clock, ClockReading, HostPlatform, Platform, ReaderId, SystemName, Uname
+from runbook.hosts.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit, UnitState
+from runbook.hosts.facts.users import DeniedPaths, UserName
+from runbook.hosts.facts.yum import Offer, OfferedPackage
 
 CLOCK = ClockReading(now=1_000_000.0, uptime=1_000.0)
 """The host started at 999,000. Its files are older, unless a test dates them."""
@@ -244,5 +244,5 @@ def on_models(patch: pytest.MonkeyPatch, model: Callable[[str], ModelHost | Unkn
             return HostFacts(lambda batches: dict.fromkeys(batches, host), session.name)
         return replace(host, name=session.name).facts()
 
-    for module in ("runbook.remote.hosts", "runbook.remote.engine.run"):
+    for module in ("runbook.engine.hosts", "runbook.engine.applying.run"):
         patch.setattr(f"{module}.host_facts", reading)

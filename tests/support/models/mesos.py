@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
-from runbook.facts import Unknown
-from runbook.facts.containers import ContainerDetails, InspectedContainer, ListedContainer, RunningContainers
-from runbook.facts.disks import Disk, DiskSpace
-from runbook.facts.fact import AnyFact
-from runbook.facts.logs import JournalLines, LogLines, MatchingLines
-from runbook.facts.paths import HostFile
-from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, ProgramPath
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer, ListedContainer, RunningContainers
+from runbook.hosts.facts.disks import Disk, DiskSpace
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.logs import JournalLines, LogLines, MatchingLines
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, ProgramPath
 from runbook.services.mesos.slave.reset import latest_path
 from tests.support.models.daemons import start, write_unit
 from tests.support.models.host import ModelHost

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from runbook.facts.docker import SETTINGS
-from runbook.facts.files import FileDigest
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.files import FileDigest
 from runbook.services.registry.trust import Trust
 from tests.support.models.docker import add_container, running_docker
 from tests.support.samples.registry_site import ADDRESS, PACKAGED, UNIT

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.facts.disks import DeletedFiles, Disk, DiskSpace, LargeFiles, QuickUsage, XfsHasFileTypes
-from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
-from runbook.facts.processes import WorkingDirectories
-from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ProgramVersion
-from runbook.facts.units import FailedUnits, SystemState
+from runbook.hosts.facts.disks import DeletedFiles, Disk, DiskSpace, LargeFiles, QuickUsage, XfsHasFileTypes
+from runbook.hosts.facts.names import Interfaces, NameAddresses, ResolvedName
+from runbook.hosts.facts.processes import WorkingDirectories
+from runbook.hosts.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ProgramVersion
+from runbook.hosts.facts.units import FailedUnits, SystemState
 from tests.support.models.host import ModelHost
 
 GB = 1 << 30

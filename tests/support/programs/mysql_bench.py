@@ -13,9 +13,9 @@ from typing import Any
 import pymysql
 
 from rehearsal.waiting import until
+from runbook.engine.hosts import Hosts
 from runbook.operations.backup.database.part import DatabasePart
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.hosts import Hosts
 from runbook.secrets import Secret
 from runbook.services.mysql.client import Account
 from runbook.store import Backup, Recipients, Store

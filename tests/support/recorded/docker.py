@@ -11,12 +11,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from runbook.facts.containers import InspectedContainer, RunningContainers
-from runbook.facts.docker import DockerInfo
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
-from runbook.remote.hosts import Output
-from runbook.remote.ssh.shell import Piece
+from runbook.engine.hosts import Output
+from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.ssh.shell import Piece
 from runbook.site import Site
 from tests.support.hosts.local import LocalHost
 from tests.support.models.given_facts import Printed

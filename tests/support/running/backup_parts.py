@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from runbook.engine.checks import require
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.part import Part, RestorablePart, RestorePlan
-from runbook.remote.checks import require
 from runbook.store import Backup, Recipients, Store
 
 

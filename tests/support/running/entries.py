@@ -48,7 +48,7 @@ esac
 MODULE = """
 import os
 from runbook import Chapter, Command, File, section
-from runbook.remote.ssh import state_directory
+from runbook.hosts.ssh import state_directory
 from runbook.steps import CommandService
 
 state_directory.STATE_DIR = "state"

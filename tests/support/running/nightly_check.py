@@ -13,12 +13,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from runbook.engine.modes import Mode
 from runbook.errors import RunbookError
 from runbook.operations.cluster_check import ClusterCheck, chapter
 from runbook.records import closing, notification, record
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.briefing.whole import briefing
-from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.views.lines import plain
 

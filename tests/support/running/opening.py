@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from runbook.chapter import ChapterT
+from runbook.run.chapter import ChapterT
 
 
 def opener(kind: type[ChapterT], directory: Path) -> Callable[..., ChapterT]:

@@ -10,8 +10,8 @@ from click.testing import CliRunner, Result
 from nbformat.v4 import new_code_cell, new_notebook, new_output
 
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.records import record
-from runbook.remote.modes import Mode
 from runbook.site import Site
 
 SITE = """

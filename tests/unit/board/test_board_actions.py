@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
 from runbook.errors import AppLocked, GateRefused, StepFailed
 from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 from runbook.steps import api

@@ -13,12 +13,12 @@ import pytest
 
 from rehearsal.waiting import until
 from runbook import chapters
-from runbook.chapter import Chapter
 from runbook.errors import EndpointUnreachable
-from runbook.live import panels
 from runbook.pages.board import embedded, readers
 from runbook.pages.board.panel_tables import tabulate
 from runbook.pages.board.state import MarathonState, MastersState, MesosState, RegistryState
+from runbook.run.chapter import Chapter
+from runbook.run.live import panels
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.master.checks import MasterEnsemble

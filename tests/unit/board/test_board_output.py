@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts.logs import LogEnd, LogLines
+from runbook.hosts.facts.logs import LogEnd, LogLines
 from runbook.pages.board.output import BYTES, tail
-from runbook.remote.hosts import Hosts
 from tests.support.models.host import on_models
 from tests.support.models.mesos import MesosHost
 from tests.support.samples.mesos_site import site

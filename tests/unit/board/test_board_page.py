@@ -11,6 +11,7 @@ import pytest
 
 from benchmarks.board import open_page, site_of
 from benchmarks.mesos_tables import big_state
+from runbook.engine.modes import Mode
 from runbook.errors import EndpointUnreachable, ParameterError
 from runbook.pages.board import ClusterBoard, charts, markup
 from runbook.pages.board.actions import Restart
@@ -19,7 +20,6 @@ from runbook.pages.board.page import BoardPage
 from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MesosState
 from runbook.pages.session import ActionSession
-from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.model import decode_state

@@ -12,16 +12,16 @@ from typing import Any, cast
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import EndpointUnreachable, HostUnreachable, UnexpectedAnswer
-from runbook.facts import Unknown
-from runbook.facts.containers import RunningContainers
-from runbook.facts.fact import Fetched
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.fact import Fetched
 from runbook.pages.board import readers
 from runbook.pages.board.health import ClusterReadings, node_states
 from runbook.pages.board.rows import app_rows, container_rows, repository_rows, slave_rows, task_rows
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MarathonEvent, MarathonState, MesosState, RegistryState
-from runbook.remote.hosts import Hosts
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon

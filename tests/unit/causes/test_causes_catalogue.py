@@ -12,9 +12,9 @@ import click
 import pytest
 
 from runbook import cli
-from runbook.causes import Kind, KnownCause
-from runbook.causes.catalogue import all_rules, causes_of
-from runbook.causes.cause import in_general
+from runbook.cluster.causes import Kind, KnownCause
+from runbook.cluster.causes.catalogue import all_rules, causes_of
+from runbook.cluster.causes.cause import in_general
 
 ROOT = Path(__file__).parents[3]
 

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from runbook.causes import Area, ClusterReading
-from runbook.causes.diagnosis import Diagnosis, check_everything, find_causes
-from runbook.findings import NO_ACCESS_ID, Severity
+from runbook.cluster.causes import Area, ClusterReading
+from runbook.cluster.causes.diagnosis import Diagnosis, check_everything, find_causes
 from runbook.site import Site
+from runbook.views.findings import NO_ACCESS_ID, Severity
 from tests.support.hosts.loopback import Fleet
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker", "registry"]

@@ -8,20 +8,30 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, diagnosis, host_rule, question, text
-from runbook.causes.diagnosis import WORKERS_EXAMINED, Diagnosis, check_everything, find_causes
-from runbook.causes.roots import PlacedFinding, with_consequences
-from runbook.causes.rule import CannotTell, Rule
+from runbook.cluster.causes import (
+    Area,
+    ClusterReading,
+    Kind,
+    KnownCause,
+    cluster_rule,
+    diagnosis,
+    host_rule,
+    question,
+    text,
+)
+from runbook.cluster.causes.diagnosis import WORKERS_EXAMINED, Diagnosis, check_everything, find_causes
+from runbook.cluster.causes.roots import PlacedFinding, with_consequences
+from runbook.cluster.causes.rule import CannotTell, Rule
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, ServiceError
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.containers import AllContainers, RunningContainers
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
-from runbook.facts.system import ProgramPath, ReaderId
-from runbook.findings import Finding, Severity
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.containers import AllContainers, RunningContainers
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.facts.system import ProgramPath, ReaderId
 from runbook.services.marathon.task_failures import PULL_FAILS
 from runbook.site import Site
+from runbook.views.findings import Finding, Severity
 
 ALL = "zookeeper, mesos_master, mesos_slave, marathon, docker"
 Search = Callable[..., Diagnosis]

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.causes import Area, ClusterReading, KnownCause, cluster_rule
-from runbook.causes.diagnosis import Diagnosis, run_rules
-from runbook.causes.rule import Rule
+from runbook.cluster.causes import Area, ClusterReading, KnownCause, cluster_rule
+from runbook.cluster.causes.diagnosis import Diagnosis, run_rules
+from runbook.cluster.causes.rule import Rule
 from runbook.errors import (
     AuthenticationRefused,
     EndpointTimeout,
@@ -21,13 +21,13 @@ from runbook.errors import (
     RunbookError,
     TunnelFailed,
 )
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.system import Uname
-from runbook.findings import NO_ACCESS_ID, Finding, by_cause
-from runbook.services.overview.rules import access
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.system import Uname
+from runbook.services.platform.rules import access
 from runbook.services.zookeeper import checks
 from runbook.services.zookeeper.rules.quorum import quorum
 from runbook.site import Site
+from runbook.views.findings import NO_ACCESS_ID, Finding, by_cause
 from tests.support.models.host import ModelHost
 from tests.support.models.system import with_system
 

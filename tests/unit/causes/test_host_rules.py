@@ -14,21 +14,21 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from paramiko.ssh_exception import NoValidConnectionsError
 
-from runbook.causes import Kind
-from runbook.causes.baseline import DAY, Baseline
-from runbook.causes.rule import CannotTell, Rule
-from runbook.causes.thresholds import Thresholds
+from runbook.cluster.causes import Kind
+from runbook.cluster.causes.baseline import DAY, Baseline
+from runbook.cluster.causes.rule import CannotTell, Rule
+from runbook.cluster.causes.thresholds import Thresholds
 from runbook.errors import AuthenticationRefused, HostUnreachable
-from runbook.facts import FactUnknown, Unknown
-from runbook.facts.containers import ContainerDetails, InspectedContainer
-from runbook.facts.disks import DeletedFiles, Disk, DiskSpace, HeldFile, LargeFiles, QuickUsage
-from runbook.facts.logs import JournalLines, JournalMatches, LogEnd, LogLines
-from runbook.facts.names import NameAddresses
-from runbook.facts.system import BOOT_ID, ClockReading, HostPlatform
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer
+from runbook.hosts.facts.disks import DeletedFiles, Disk, DiskSpace, HeldFile, LargeFiles, QuickUsage
+from runbook.hosts.facts.logs import JournalLines, JournalMatches, LogEnd, LogLines
+from runbook.hosts.facts.names import NameAddresses
+from runbook.hosts.facts.system import BOOT_ID, ClockReading, HostPlatform
 from runbook.operations.cluster_check.measured import measured
-from runbook.services.overview.rules import access, certificates, clocks, disks, kernel, network
+from runbook.services.platform.rules import access, certificates, clocks, disks, kernel, network
 from runbook.site import Site
+from runbook.views.findings import Finding, Severity
 from tests.support.hosts.local import LocalHost
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import running_docker, silenced

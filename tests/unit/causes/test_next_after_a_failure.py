@@ -8,13 +8,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.causes.catalogue import causes_of
-from runbook.causes.diagnosis import for_site
+from runbook.cluster.causes.catalogue import causes_of
+from runbook.cluster.causes.diagnosis import for_site
+from runbook.engine.modes import Mode
+from runbook.engine.targets import Targets
 from runbook.errors import ApplyFailed
-from runbook.findings import ApplyCommand, Finding, Findings
-from runbook.remote.engine.targets import Targets
-from runbook.remote.modes import Mode
-from runbook.running.diagnosis import SectionDiagnosis
+from runbook.run.running.diagnosis import SectionDiagnosis
+from runbook.views.findings import ApplyCommand, Finding, Findings
 
 
 def explain(command: str, mode: Mode = Mode.APPLY, selected: frozenset[str] | None = None, number: str = "2") -> str:

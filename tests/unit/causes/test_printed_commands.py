@@ -12,16 +12,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.causes import logged
-from runbook.causes.catalogue import causes_of, chapter_guards
-from runbook.causes.cause import in_general
-from runbook.causes.commands import for_platform, without_systemd
+from runbook.cluster.causes import logged
+from runbook.cluster.causes.catalogue import causes_of, chapter_guards
+from runbook.cluster.causes.cause import in_general
+from runbook.cluster.causes.commands import for_platform, without_systemd
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import NoLeader
-from runbook.facts.fact import Fetched
-from runbook.facts.firewall import FilterRules, Packet
-from runbook.facts.system import HostPlatform
-from runbook.findings import Finding
-from runbook.remote.checks import CheckOutcome
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.firewall import FilterRules, Packet
+from runbook.hosts.facts.system import HostPlatform
 from runbook.services.common.rules import starting
 from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 from runbook.services.common.rules.docker_restart import with_restart
@@ -37,6 +36,7 @@ from runbook.services.mesos.rules.daemons import MasterOnHost
 from runbook.services.mesos.steps import UpgradeOrder
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.daemons import install_mesos
 from tests.support.models.docker import run_in_container, running_docker, stop_container

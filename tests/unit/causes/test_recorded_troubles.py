@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes import ClusterReading
-from runbook.causes.diagnosis import check_everything
-from runbook.findings import Finding, Severity
-from runbook.services.overview.status import ClusterStatus
+from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes.diagnosis import check_everything
+from runbook.overview.status import ClusterStatus
 from runbook.site import Site
+from runbook.views.findings import Finding, Severity
 from tests.support.recorded.cluster.recording import ClusterRecording, load_all
 from tests.support.recorded.cluster.replay import NOT_RECORDED, replay
 

@@ -11,8 +11,8 @@ from click.testing import CliRunner
 
 from runbook.cli import COMMANDS, main
 from runbook.errors import ParameterError
+from runbook.run.workspace.layout import FILES
 from runbook.site import Site, limits
-from runbook.workspace.layout import FILES
 
 SITE = "name: x\nhosts:\n  - {{name: a, address: {}, roles: [docker]}}\n"
 APP = {"id": "a", "cmd": "x", "container": {"type": "DOCKER", "docker": {"image": "a:1"}}}

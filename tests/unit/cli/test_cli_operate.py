@@ -22,13 +22,13 @@ from runbook import chapters, events, own
 from runbook.cli import main
 from runbook.cli.common import NOTEBOOK_OPTIONS
 from runbook.errors import ParameterError
-from runbook.findings import Finding, Findings
 from runbook.records import results
 from runbook.records.briefing import operations
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import History
-from runbook.rollout.notebooks import Notebook, operations_in
+from runbook.run.rollout.notebooks import Notebook, operations_in
 from runbook.site.arguments import OperationArguments, validated
+from runbook.views.findings import Finding, Findings
 from runbook.views.headroom import Gauge, Headroom
 from runbook.views.lines import plain
 from runbook.views.tables import Table
@@ -43,8 +43,8 @@ import pandas as pd
 
 from runbook import Finding, Findings, Operation, OperationArguments, Table, section
 from runbook.errors import DriftFound
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
 
 
 class Survey(Operation):

@@ -21,7 +21,6 @@ from rich.table import Table
 from rich.text import Text
 
 from runbook import secrets
-from runbook import settings as operator_settings
 from runbook._util.paths import NotText, decode
 from runbook.cli import main
 from runbook.cli.common import cut_off
@@ -29,6 +28,7 @@ from runbook.errors import ParameterError, SecretError, SigningError
 from runbook.secrets import SecretReference
 from runbook.signing import allowed_signers
 from runbook.site import Site, json_source, limits, read_apps
+from runbook.site import settings as operator_settings
 from runbook.views.terminal import SafeConsole
 
 SITE = """\

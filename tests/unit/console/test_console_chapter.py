@@ -12,15 +12,15 @@ import pytest
 
 from runbook import events
 from runbook._util.concurrency import poll
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.outcomes import Outcome
 from runbook.errors import EndpointUnreachable, LockHeld, ParameterError
-from runbook.outcomes import Outcome
 from runbook.pages.console import RegistryConsole
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun
 from runbook.records import journal, record, verification
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
-from runbook.rollout.locks.lock import Holder, SiteLock
+from runbook.run.rollout.locks.lock import Holder, SiteLock
 from runbook.services.registry import Registry
 from runbook.services.registry.garbage import CollectGarbage, Garbage, GarbageBlob
 from runbook.services.registry.tags import DeleteImage
@@ -155,7 +155,7 @@ def test_approvals_in_the_parameters_do_not_count(site: Path, open_console: Open
 def test_a_failed_action_ends_in_every_mode(
     registry: FakeRegistry, open_console: Open, mode: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.running.run.is_batch", lambda: True)  # as in a kernel after a click on a button
+    monkeypatch.setattr("runbook.run.running.run.is_batch", lambda: True)  # as in a kernel after a click on a button
 
     def unreachable(request: str) -> None:
         raise EndpointUnreachable("registry: connection refused", "start it")

@@ -11,6 +11,8 @@ from typing import Any
 import ipywidgets
 import pytest
 
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import DeleteDisabled, EndpointUnreachable, GateRefused
 from runbook.pages.console import page as page_module
 from runbook.pages.console.page import ConsolePage
@@ -18,8 +20,6 @@ from runbook.pages.console.search import SearchQuery, SearchResult, newest_first
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.workers import CancelToken, Worker
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult, StepResult
 from runbook.steps import api
 from tests.support.doubles.registry import FakeRegistry, digest
 from tests.support.running.page_widgets import until, widgets

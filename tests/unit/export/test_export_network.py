@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import ParameterError
 from runbook.export import addresses, run
 from runbook.export.decisions import Decisions
@@ -16,12 +17,11 @@ from runbook.export.model import SANDBOX, ImageFacts, TaskSockets
 from runbook.export.plan import plan
 from runbook.export.reading.sources import SourceContent
 from runbook.export.reading.survey import ask, survey_of
-from runbook.facts.containers import RunningContainers
-from runbook.facts.fact import Fetched
-from runbook.facts.listeners import ListeningSockets
-from runbook.facts.processes import Environments, Processes
-from runbook.facts.system import ReaderId
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.listeners import ListeningSockets
+from runbook.hosts.facts.processes import Environments, Processes
+from runbook.hosts.facts.system import ReaderId
 from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest
 from runbook.site.source import ParameterFile
 from tests.support.models.given_facts import Printed, files_shown, on_hosts, printing

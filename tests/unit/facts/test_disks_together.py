@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.disks import Disk
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.disks import Disk
 from tests.support.hosts.local import LocalHost, write_program
 
 

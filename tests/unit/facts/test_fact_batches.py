@@ -9,16 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Found, Missing
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.files import FileDigest, FileText, WrongLabel
-from runbook.facts.host import batches_of
-from runbook.facts.images import InspectedImage
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import ProgramPath
-from runbook.facts.units import Unit
-from runbook.remote.engine.fetching import script_of
-from runbook.remote.ssh.shell import Piece, question
+from runbook.engine.applying.fetching import script_of
+from runbook.hosts.facts import Found, Missing
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.files import FileDigest, FileText, WrongLabel
+from runbook.hosts.facts.host import batches_of
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.system import ProgramPath
+from runbook.hosts.facts.units import Unit
+from runbook.hosts.ssh.shell import Piece, question
 from tests.support.hosts.local import LocalHost
 
 Calls = Callable[..., list[str]]

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Fact, HostFacts, Unknown
-from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
-from runbook.facts.containers import AllContainers, ContainerLog, ContainerMatches
-from runbook.facts.fact import Fetched
-from runbook.facts.logs import JournalMatches, LogLines, LogMatches
+from runbook.hosts.facts import Fact, HostFacts, Unknown
+from runbook.hosts.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
+from runbook.hosts.facts.containers import AllContainers, ContainerLog, ContainerMatches
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.logs import JournalMatches, LogLines, LogMatches
 from tests.support.hosts.local import PRESENT, LocalHost
 from tests.support.models.given_facts import printing
 

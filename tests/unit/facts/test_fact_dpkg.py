@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.packages import (
+from runbook.hosts.facts import FactUnknown, Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.packages import (
     ChangedFile,
     ChangedFiles,
     InstalledPackage,
@@ -26,7 +26,7 @@ from runbook.facts.packages import (
     PackageFiles,
     PackageVersion,
 )
-from runbook.facts.system import HostPlatform, Platform, SupportLevel, support_for
+from runbook.hosts.facts.system import HostPlatform, Platform, SupportLevel, support_for
 from tests.support.needs import Need, needs_program, needs_root
 
 RECORDING = Path(__file__).parents[2] / "payloads" / "dpkg-1.21" / "answers.json"

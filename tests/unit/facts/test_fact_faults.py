@@ -9,21 +9,23 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.applying import fetching
+from runbook.engine.modes import Mode, Status
 from runbook.errors import ApplyFailed
-from runbook.facts import Fact, FactUnknown, Found, Unknown
-from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
-from runbook.facts.containers import (
+from runbook.hosts.facts import Fact, FactUnknown, Found, Unknown
+from runbook.hosts.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
+from runbook.hosts.facts.containers import (
     AllContainers,
     ContainerLog,
     ContainerMatches,
     InspectedContainer,
     RunningContainers,
 )
-from runbook.facts.contents import FilesContaining, FileStart
-from runbook.facts.disks import DeletedFiles, Disk, DiskUsage, LargeFiles, QuickUsage, XfsHasFileTypes
-from runbook.facts.docker import DaemonHelp, DockerInfo
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.files import (
+from runbook.hosts.facts.contents import FilesContaining, FileStart
+from runbook.hosts.facts.disks import DeletedFiles, Disk, DiskUsage, LargeFiles, QuickUsage, XfsHasFileTypes
+from runbook.hosts.facts.docker import DaemonHelp, DockerInfo
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.files import (
     DirectoryEntries,
     DirectoryLabels,
     FileDigest,
@@ -36,12 +38,12 @@ from runbook.facts.files import (
     RealPath,
     WrongLabel,
 )
-from runbook.facts.firewall import FilterRules, NatRules
-from runbook.facts.images import InspectedImage, ListedImages
-from runbook.facts.listeners import ListeningSockets
-from runbook.facts.logs import JournalLines, JournalMatches, LogEnd, LogMatches, MatchingLines
-from runbook.facts.names import Interfaces, NameAddresses
-from runbook.facts.packages import (
+from runbook.hosts.facts.firewall import FilterRules, NatRules
+from runbook.hosts.facts.images import InspectedImage, ListedImages
+from runbook.hosts.facts.listeners import ListeningSockets
+from runbook.hosts.facts.logs import JournalLines, JournalMatches, LogEnd, LogMatches, MatchingLines
+from runbook.hosts.facts.names import Interfaces, NameAddresses
+from runbook.hosts.facts.packages import (
     ChangedFiles,
     InstalledPackage,
     OwningPackage,
@@ -51,10 +53,10 @@ from runbook.facts.packages import (
     Providers,
     RpmFile,
 )
-from runbook.facts.processes import CommandLines, Environments, OpenFiles, Process, Processes, WorkingDirectories
-from runbook.facts.reaching import ConnectionFault
-from runbook.facts.replies import HttpReply
-from runbook.facts.system import (
+from runbook.hosts.facts.processes import CommandLines, Environments, OpenFiles, Process, Processes, WorkingDirectories
+from runbook.hosts.facts.reaching import ConnectionFault
+from runbook.hosts.facts.replies import HttpReply
+from runbook.hosts.facts.system import (
     Capacity,
     Clock,
     HelpText,
@@ -65,11 +67,9 @@ from runbook.facts.system import (
     ReaderId,
     Uname,
 )
-from runbook.facts.units import Enablement, FailedUnits, ManagerEnvironment, SystemdVersion, SystemState, Unit
-from runbook.facts.users import DeniedPaths, HomeDirectory, UserName
-from runbook.facts.yum import OfferedPackage
-from runbook.remote.engine import fetching
-from runbook.remote.modes import Mode, Status
+from runbook.hosts.facts.units import Enablement, FailedUnits, ManagerEnvironment, SystemdVersion, SystemState, Unit
+from runbook.hosts.facts.users import DeniedPaths, HomeDirectory, UserName
+from runbook.hosts.facts.yum import OfferedPackage
 from runbook.services.common.daemon.steps import BlockUnitStart
 from tests.support.hosts.local import LocalHost, write_program
 from tests.support.hosts.loopback import Fleet

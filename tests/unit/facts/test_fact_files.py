@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from runbook._util.hashing import sha256
-from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
-from runbook.facts.files import (
+from runbook.hosts.facts import FactUnknown, Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.files import (
     DirectoryEntries,
     FileDigest,
     FileText,
@@ -21,9 +21,9 @@ from runbook.facts.files import (
     RealPath,
     text_of,
 )
-from runbook.facts.paths import LARGEST
-from runbook.facts.processes import CommandLines, Environments, Process, Processes
-from runbook.facts.system import Clock, ReaderId
+from runbook.hosts.facts.paths import LARGEST
+from runbook.hosts.facts.processes import CommandLines, Environments, Process, Processes
+from runbook.hosts.facts.system import Clock, ReaderId
 from tests.support.hosts.local import ME, SHELLS, LocalHost
 
 NAMES = ("a name: $(x) *", "-e", "it's", 'a"b\\c', "line\nbreak", "tab\t", "冰", "status", "a: Permission denied")

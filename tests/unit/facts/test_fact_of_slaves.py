@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Unknown
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.files import matching_files
-from runbook.facts.logs import MatchingLines
-from runbook.facts.system import BOOT_ID, Capacity, ProgramVersion
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.files import matching_files
+from runbook.hosts.facts.logs import MatchingLines
+from runbook.hosts.facts.system import BOOT_ID, Capacity, ProgramVersion
 from tests.support.hosts.local import LocalHost
 from tests.support.models.given_facts import printing
 

@@ -6,8 +6,8 @@ import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from runbook.facts.fact import Fetched
-from runbook.facts.replies import HttpReply
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.replies import HttpReply
 
 
 def test_the_request_is_one_write_because_a_tls_server_closes_after_the_first() -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.facts import Found, Missing, Unknown
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.packages import (
+from runbook.hosts.facts import Found, Missing, Unknown
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.packages import (
     ChangedFile,
     ChangedFiles,
     InstalledPackage,

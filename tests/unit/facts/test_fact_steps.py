@@ -9,14 +9,14 @@ from dataclasses import dataclass
 import pytest
 
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.change import Change
+from runbook.engine.modes import Mode, Status
+from runbook.engine.probing import ProbedState, host_of
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed
-from runbook.facts import Unknown
-from runbook.facts.files import FileText
-from runbook.facts.units import Unit
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import ProbedState, host_of
-from runbook.remote.engine.step import Step
-from runbook.remote.modes import Mode, Status
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.facts.units import Unit
 from runbook.steps import Service
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.given_facts import printing

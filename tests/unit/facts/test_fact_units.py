@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.probing import state_on
 from runbook.errors import StepFailed
-from runbook.facts import Found, Missing, Unknown
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
-from runbook.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import state_on
+from runbook.hosts.facts import Found, Missing, Unknown
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit
 from runbook.steps import Service, services
 from tests.support.hosts.local import LocalHost
 from tests.support.models.given_facts import of_centos7, printing, unit_shown

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.facts import Found, Missing, Unknown
-from runbook.facts.docker import DockerInfo
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.files import DirectoryLabels
-from runbook.facts.images import ListedImages
+from runbook.hosts.facts import Found, Missing, Unknown
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.files import DirectoryLabels
+from runbook.hosts.facts.images import ListedImages
 from tests.support.models.given_facts import printing
 from tests.support.recorded.docker import recorded
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Found, Missing, Unknown
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.packages import ChangedFile, PackageBuild, PackageHeader, ProvidedVersions, Providers
-from runbook.facts.yum import Offer, OfferedPackage
+from runbook.hosts.facts import Found, Missing, Unknown
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.packages import ChangedFile, PackageBuild, PackageHeader, ProvidedVersions, Providers
+from runbook.hosts.facts.yum import Offer, OfferedPackage
 from tests.support.models.given_facts import of_centos7, printing
 
 RECORDED = Path(__file__).parents[2] / "payloads" / "yum-3.4.3"

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Found, Missing, Unknown
-from runbook.facts.processes import OpenFiles
-from runbook.facts.reaching import ConnectionFault
+from runbook.hosts.facts import Found, Missing, Unknown
+from runbook.hosts.facts.processes import OpenFiles
+from runbook.hosts.facts.reaching import ConnectionFault
 from tests.support.hosts.local import LocalHost, write_program
 
 

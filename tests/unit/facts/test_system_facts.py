@@ -6,16 +6,16 @@ from typing import Any
 
 import pytest
 
-from runbook.facts import FactUnknown, Found, Missing, Unknown
-from runbook.facts.disks import QuickUsage, XfsHasFileTypes
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.host import FactBatch
-from runbook.facts.listeners import ListeningSockets, listeners
-from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
-from runbook.facts.packages import PackageVersion, RpmFile
-from runbook.facts.processes import Process, WorkingDirectories
-from runbook.facts.system import LoadableModule, ProgramPath, SystemName, Uname, loopback_names
-from runbook.facts.units import FailedUnits, SystemState
+from runbook.hosts.facts import FactUnknown, Found, Missing, Unknown
+from runbook.hosts.facts.disks import QuickUsage, XfsHasFileTypes
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.facts.listeners import ListeningSockets, listeners
+from runbook.hosts.facts.names import Interfaces, NameAddresses, ResolvedName
+from runbook.hosts.facts.packages import PackageVersion, RpmFile
+from runbook.hosts.facts.processes import Process, WorkingDirectories
+from runbook.hosts.facts.system import LoadableModule, ProgramPath, SystemName, Uname, loopback_names
+from runbook.hosts.facts.units import FailedUnits, SystemState
 from tests.support.models.host import ModelHost
 
 FAILED = "UNIT LOAD ACTIVE SUB DESCRIPTION\n● kdump.service loaded failed failed Crash\n\n1 loaded units listed.\n"

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Found, HostFacts, Missing, Unknown
-from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.files import FileEnds
-from runbook.facts.names import NameAddresses, resolved_names
-from runbook.facts.users import DeniedPaths, UserName, reader_name
+from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
+from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.files import FileEnds
+from runbook.hosts.facts.names import NameAddresses, resolved_names
+from runbook.hosts.facts.users import DeniedPaths, UserName, reader_name
 from tests.support.hosts.local import ME, PRESENT, LocalHost
 from tests.support.models.given_facts import printing
 from tests.support.needs import needs_root

@@ -15,8 +15,8 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, RecordError
-from runbook.findings import Severity
 from runbook.fleet import FleetRun, display, health, tables, transfer, waves
 from runbook.fleet import record as fleet_record
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
@@ -25,13 +25,13 @@ from runbook.fleet.results import SiteResult
 from runbook.fleet.reviewed import FleetPlan, concerns_plan
 from runbook.fleet.sites import files_in
 from runbook.fleet.transfer import RecordStore
+from runbook.overview.parts import PartStatus
+from runbook.overview.status import ClusterStatus
 from runbook.records import closing, files, record, signatures, verification
 from runbook.records.statement import PROVENANCE
-from runbook.remote.modes import Mode
-from runbook.services.overview.parts import PartStatus
-from runbook.services.overview.status import ClusterStatus
+from runbook.run.workspace import layout
 from runbook.site import Site
-from runbook.workspace import layout
+from runbook.views.findings import Severity
 from tests.support.running.fleet_commands import machine, tls_options
 from tests.support.samples.fleet_sites import working_directory
 

@@ -11,6 +11,7 @@ import pytest
 from distributed import KilledWorker
 from rich.console import Console
 
+from runbook.engine.modes import Mode
 from runbook.fleet import FleetRun, dispatch, roster, station
 from runbook.fleet.dispatch import Dispatcher
 from runbook.fleet.job import SiteAnswer
@@ -21,7 +22,6 @@ from runbook.fleet.run import FleetAttempt
 from runbook.fleet.stopping import StopRequest
 from runbook.records import closing as closing_records
 from runbook.records import files, record
-from runbook.remote.modes import Mode
 from runbook.site import Site
 from tests.support.doubles.scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
 from tests.support.samples.fleet_sites import working_directory

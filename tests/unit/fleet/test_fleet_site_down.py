@@ -14,13 +14,13 @@ import pytest
 from click.testing import CliRunner
 
 from runbook.cli import main
-from runbook.findings import Finding
+from runbook.engine.modes import Mode
 from runbook.fleet import FleetRun, cluster, dispatch, health, station
 from runbook.fleet.job import SiteAnswer
 from runbook.fleet.order import FleetOrder
 from runbook.fleet.results import SiteResult
 from runbook.fleet.waves import ErrorBudget
-from runbook.remote.modes import Mode
+from runbook.views.findings import Finding
 from tests.support.doubles.scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
 from tests.support.samples import records as samples
 from tests.support.samples.fleet_sites import working_directory

@@ -10,13 +10,13 @@ import pytest
 
 from rehearsal.waiting import until
 from runbook import events
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import ApplyFailed
-from runbook.live import markup, view
-from runbook.live.state import Call, LiveState
-from runbook.live.view import LiveView
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.run.live import markup, view
+from runbook.run.live.state import Call, LiveState
+from runbook.run.live.view import LiveView
 from tests.support.visible import visible_text
 
 DIFF = "--- a\n+++ b\n@@ -1 +1 @@\n-<old>\n+new\n"

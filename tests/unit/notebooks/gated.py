@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pandas as pd
 
-from runbook import chapter, events
-from runbook.chapter import section
-from runbook.remote.engine.change import Change
+from runbook import events
+from runbook.engine.change import Change
+from runbook.run import chapter
+from runbook.run.chapter import section
 from runbook.steps import api
 
 

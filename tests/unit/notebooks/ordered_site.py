@@ -10,9 +10,9 @@ import practice
 
 from runbook import events
 from runbook._util.concurrency import poll
-from runbook.chapter import section
+from runbook.engine.modes import Mode
 from runbook.errors import ApplyFailed
-from runbook.remote.modes import Mode
+from runbook.run.chapter import section
 from runbook.steps import api
 
 

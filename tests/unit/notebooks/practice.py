@@ -8,11 +8,12 @@ import sys
 import time
 from pathlib import Path
 
-from runbook import chapter, events
+from runbook import events
 from runbook._util.interactive import is_interactive
-from runbook.chapter import section
+from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.errors import ApplyFailed
-from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.run import chapter
+from runbook.run.chapter import section
 
 DIFF = "--- /etc/conf\n+++ /etc/conf\n@@ -3,3 +3,3 @@\n a\n-b\n+c\n d\n"
 

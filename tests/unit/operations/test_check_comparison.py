@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes.diagnosis import Diagnosis
+from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.errors import BackupError, DriftFound, ParameterError
-from runbook.findings import Finding, Severity
 from runbook.operations.backup import loss_findings
 from runbook.operations.cluster_check import chapter, ids
 from runbook.operations.cluster_check.backups import findings as find_in_backups
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
+from runbook.views.findings import Finding, Severity
 from tests.support.running.nightly_check import NightlyCheck
 
 SITE = """\

@@ -8,14 +8,14 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from runbook.causes import baseline
-from runbook.causes.baseline import DAY, Baseline
-from runbook.causes.thresholds import Thresholds
+from runbook.cluster.causes import baseline
+from runbook.cluster.causes.baseline import DAY, Baseline
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.engine.modes import Mode
 from runbook.errors import ParameterError
-from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.verdict import verdict
 from runbook.records import closing, record
-from runbook.remote.modes import Mode
+from runbook.views.findings import Finding, Severity
 from runbook.views.headroom import SHOWN, Gauge, Headroom
 from tests.support.samples.mesos_site import site as mesos_site
 

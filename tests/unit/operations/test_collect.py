@@ -15,15 +15,15 @@ import pytest
 
 from runbook import secrets
 from runbook._util.hashing import file_sha256
+from runbook.engine.hosts import Hosts, Output
 from runbook.errors import ChapterFailed, HostUnreachable, ParameterError
-from runbook.findings import Severity
+from runbook.hosts.ssh.shell import Piece
 from runbook.operations.collect import CollectDiagnostics, findings, gathering, znodes
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.operations.collect.masking import mask_sources, masked
 from runbook.operations.collect.sources import ALWAYS, HostSource, sources, variables
 from runbook.operations.collect.timeline import HostClock, incidents
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.ssh.shell import Piece
+from runbook.views.findings import Severity
 from tests.support.hosts.local import LocalHost
 from tests.support.needs import needs_program
 from tests.support.samples.mesos_site import site as mesos_site

@@ -14,11 +14,11 @@ import paramiko
 import pytest
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, NoLeader, ParameterError
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.connection import Gateway
 from runbook.operations.lost import LostHosts
 from runbook.operations.members.transition import Transition
 from runbook.operations.move_registry import MoveRegistry
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.connection import Gateway
 from runbook.services.common.daemon import addresses
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.election import Election, MasterRecord, MasterView

@@ -10,15 +10,15 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.request import GateAnswer, GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import CheckFailed, GateRefused, StepFailed
 from runbook.operations.lost import LostHosts
 from runbook.operations.move_registry import MoveRegistry, chapter
 from runbook.operations.move_registry.steps import AppImage, CopiedTags, ImageName, tags_of
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.request import GateAnswer, GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.registry import Manifest, Registry, checks
 from runbook.services.registry.chapter import RegistryChapter

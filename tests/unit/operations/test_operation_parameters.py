@@ -83,7 +83,7 @@ def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[dict[str, A
         calls.append(options["parameters"])
         raise SystemExit(0)
 
-    monkeypatch.setattr("runbook.rollout.start.start", start)
+    monkeypatch.setattr("runbook.run.rollout.start.start", start)
     monkeypatch.chdir(tmp_path)
     write(tmp_path / "site.yml", THREE)
     return calls

@@ -21,22 +21,22 @@ import msgspec
 import pytest
 from kazoo.security import OPEN_ACL_UNSAFE
 
-from runbook.causes import diagnosis, reading
-from runbook.causes.roots import PlacedFinding
-from runbook.causes.rule import Rule
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.containers import ContainerMatches
-from runbook.facts.disks import QuickUsage
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
-from runbook.facts.logs import JournalMatches, LogMatches
-from runbook.facts.system import BOOT_ID
+from runbook.cluster.causes import diagnosis, reading
+from runbook.cluster.causes.roots import PlacedFinding
+from runbook.cluster.causes.rule import Rule
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.containers import ContainerMatches
+from runbook.hosts.facts.disks import QuickUsage
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.facts.logs import JournalMatches, LogMatches
+from runbook.hosts.facts.system import BOOT_ID
+from runbook.hosts.ssh import routes
 from runbook.operations.cluster_check import backups
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh import routes
-from runbook.rollout.progress import channel
+from runbook.run.rollout.progress import channel
 from runbook.services.common import zookeeper_session
-from runbook.services.overview.rules import disks
+from runbook.services.platform.rules import disks
 from runbook.site import Site
 from runbook.store import Store, proofs
 from runbook.store.proofs import ProofResult

@@ -13,18 +13,11 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from runbook.causes import ClusterReading
 from runbook.cli import main
+from runbook.cluster.causes import ClusterReading
 from runbook.errors import EndpointUnreachable
-from runbook.findings import Severity
-from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.instances import checks
-from runbook.services.mesos import questions
-from runbook.services.mesos.client import Masters
-from runbook.services.mesos.election import Election, MasterRecord, MasterView
-from runbook.services.mesos.model import ClusterState
-from runbook.services.overview import parts as cluster_status
-from runbook.services.overview.parts import (
+from runbook.overview import parts as cluster_status
+from runbook.overview.parts import (
     apps_status,
     framework_problem,
     marathon_status,
@@ -32,10 +25,17 @@ from runbook.services.overview.parts import (
     slaves_status,
     zookeeper_status,
 )
-from runbook.services.overview.status import ClusterStatus
+from runbook.overview.status import ClusterStatus
+from runbook.services.marathon.client import InstanceView, Marathon
+from runbook.services.marathon.instances import checks
+from runbook.services.mesos import questions
+from runbook.services.mesos.client import Masters
+from runbook.services.mesos.election import Election, MasterRecord, MasterView
+from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site
+from runbook.views.findings import Severity
 from tests.support.doubles.http_server import Loopback, Request, answer
 from tests.support.doubles.marathon import marathon_site
 from tests.support.doubles.marathon import parameters as fake_parameters

@@ -23,21 +23,21 @@ import pandas as pd
 import pytest
 from pydantic import BaseModel
 
+from runbook.engine.gates.approval import Approval
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import GateRefused, ParameterError
-from runbook.findings import Finding, Severity
 from runbook.fleet import sites as fleet_sites
 from runbook.fleet.order import FleetOrder
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.login import Login
 from runbook.operations.backup.arguments import BackupSource
 from runbook.operations.backup.saving import BackUp
 from runbook.operations.cluster_check.comparison import SectionComparison, SectionMemory, SectionReading
+from runbook.overview import Overview, preflight
 from runbook.records import notification
 from runbook.records.record import history_of
-from runbook.remote.gates.approval import Approval
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.login import Login
-from runbook.rollout import anchors
+from runbook.run.rollout import anchors
 from runbook.secrets import Secret
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.drills import why_off
@@ -45,7 +45,6 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import app_of
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mysql.steps import mysql_app
-from runbook.services.overview import Overview, preflight
 from runbook.services.registry.certificate import Certificate
 from runbook.services.versions.inventory import HostVersions
 from runbook.services.versions.review import VersionSurvey, review
@@ -61,6 +60,7 @@ from runbook.site.schema import Parameters, SiteParameters
 from runbook.store import Recipients, policy
 from runbook.store.directory import StoreDirectory
 from runbook.store.ledger import LossLedger
+from runbook.views.findings import Finding, Severity
 from tests.support.lint.scripts_sent import steps_of
 
 Observer = Callable[[Path], object]
@@ -413,7 +413,7 @@ CASES: dict[str, Case] = {
     "registry.password": Case(SECOND, steps, USER),
     **of_steps("registry_web", image="other", container="other", port=8300, container_port=8081, variables="url"),
     "open_ports": Case("8000-8100", loading),
-    **of_steps("images.other", tag="other:2", file="moved.tar", sha256=ONE),
+    **of_steps("operations.images.other", tag="other:2", file="moved.tar", sha256=ONE),
     **of_steps("artifacts.marathon", file="moved.rpm", sha256=ONE),
     "improvements.log_rotation": Case(False, log_files),
     "improvements.libprocess_ip": Case(False),

@@ -11,9 +11,9 @@ import nbformat
 import pytest
 import tenacity
 
+from runbook.engine.modes import Mode
 from runbook.errors import ChapterFailed
-from runbook.remote.modes import Mode
-from runbook.running.run import ChapterRun
+from runbook.run.running.run import ChapterRun
 from tests.support.frames import list_untyped, run_cell
 
 ROOT = Path(__file__).parents[3]

@@ -16,10 +16,10 @@ from docs import example
 from docs.example import EXAMPLE, ROOT
 from rehearsal.directory import LabDirectory
 from runbook import cli
+from runbook.engine.modes import Mode
 from runbook.records import record
 from runbook.records.closing import close_abandoned
-from runbook.remote.modes import Mode
-from runbook.rollout.notebooks import notebooks_in
+from runbook.run.rollout.notebooks import notebooks_in
 from runbook.site import Site
 
 

@@ -31,7 +31,7 @@ def test_loading_a_site_imports_nothing_of_ssh() -> None:
 
 
 def test_status_imports_no_frames_and_no_rules() -> None:
-    program = "import runbook.services.overview.status; assert not [name for name in sys.modules if '.rules.' in name]"
+    program = "import runbook.overview.status; assert not [name for name in sys.modules if '.rules.' in name]"
     assert imported(program) & {"pandas", "numpy", "fabric", "IPython", "jinja2"} == set()
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from docs import conf, reference
-from runbook.workspace import layout
+from runbook.run.workspace import layout
 
 ROOT = Path(__file__).parents[3]
 PAGES = [

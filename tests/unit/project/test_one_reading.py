@@ -1,4 +1,4 @@
-"""A host's processes, packages, units and containers are read in `runbook/facts/`, and nowhere else."""
+"""A host's processes, packages, units and containers are read in `runbook/hosts/facts/`, and nowhere else."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ EXCEPTIONS = {
     "operations.backup.znodes.scratch_zookeeper": "waits for the container that it has started",
     "operations.collect.sources": "saves the raw output of commands for people",
     "operations.drills.faults": "the fault and its undoing signal the processes of that moment",
-    "remote.probes": "scripts that start or stop a daemon tell it from one in a container",
+    "engine.probes": "scripts that start or stop a daemon tell it from one in a container",
     "services.docker.workload": "lists the containers in the script that restarts Docker",
     "services.marathon.apps.recovery": "finds and kills a task in one script",
     "services.mesos.slave.reset": "checks each process again before it ends it, and ends those that began meanwhile",

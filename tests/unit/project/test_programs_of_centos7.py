@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts.containers import running_containers
-from runbook.facts.logs import JournalLines
+from runbook.hosts.facts.containers import running_containers
+from runbook.hosts.facts.logs import JournalLines
 from tests.support.hosts.local import PRESENT, LocalHost
 
 # Docker 1.11.1, api/client/inspect.go, inspectElements: `break` at the first that is not there.

@@ -12,18 +12,18 @@ import pandas as pd
 import pytest
 
 from runbook import chapters
-from runbook.findings import Finding, Findings
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
+from runbook.overview.preflight import Preflight
 from runbook.records.history import ChapterHistory
 from runbook.records.section_history import SectionHistory
 from runbook.records.summary import Summary
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
-from runbook.rollout.outline import ATTRIBUTE
-from runbook.services.overview.preflight import Preflight
+from runbook.run.rollout.outline import ATTRIBUTE
 from runbook.services.registry.garbage import Garbage, GarbageBlob
 from runbook.views.availability import Availability, Sample, ServiceLane
 from runbook.views.distribution import Distribution
+from runbook.views.findings import Finding, Findings
 from runbook.views.headroom import Gauge, Headroom
 from runbook.views.tables import Table
 from runbook.views.topology import Topology

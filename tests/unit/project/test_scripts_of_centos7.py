@@ -62,16 +62,16 @@ def test_every_read_only_script_is_checked() -> None:
 def test_only_the_core_creates_pieces() -> None:
     """So a script belongs to a fact, to a step, to `Hosts.run`, or to those that `collected` lists."""
     assert calls("Piece") == {
-        "remote.engine.fetching._build_piece",
-        "remote.engine.host_note.writing",
-        "remote.engine.script_runner.ScriptRunner.send_script",
-        "remote.engine.step_run.StepRun.begin_change",
-        "remote.engine.step_run.StepRun.probe",
-        "remote.hosts.Hosts.run.run_on",
-        "remote.ssh.full_disks._measure_free_space",
-        "remote.ssh.relay._run_script",
-        "remote.ssh.session.SshSession._compute_sha256",
-        "remote.ssh.streams._Stream.start",
+        "engine.applying.fetching._build_piece",
+        "engine.undo.host_note.writing",
+        "engine.applying.script_runner.ScriptRunner.send_script",
+        "engine.applying.step_run.StepRun.begin_change",
+        "engine.applying.step_run.StepRun.probe",
+        "engine.hosts.Hosts.run.run_on",
+        "hosts.ssh.full_disks._measure_free_space",
+        "hosts.ssh.relay._run_script",
+        "hosts.ssh.session.SshSession._compute_sha256",
+        "hosts.ssh.streams._Stream.start",
     }
 
 

@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 
 from runbook._util import concurrency
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
 from runbook.errors import RecordError
-from runbook.outcomes import Outcome
 from runbook.records import attempts, closing, files, journal, record
 from runbook.records.history import History
 from runbook.records.process import ProcessIdentity, machine
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
-from runbook.rollout.kernels import stopping
+from runbook.run.rollout.kernels import stopping
 from runbook.site import Site
 from tests.support.samples.records import SITE, Event, begin, chapter, section, small, step, write
 

@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from runbook._util.hashing import file_sha256
+from runbook.engine.modes import Mode
 from runbook.records import closing, index, record, statement, terminal
 from runbook.records.coverage import Coverage
 from runbook.records.pruning import Pruning
 from runbook.records.record import RECORD, REPORT
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
-from runbook.rollout.resuming import attempts as resuming
-from runbook.rollout.resuming.attempts import Resumption
-from runbook.rollout.resuming.scope import Scope
+from runbook.run.rollout.resuming import attempts as resuming
+from runbook.run.rollout.resuming.attempts import Resumption
+from runbook.run.rollout.resuming.scope import Scope
 from runbook.site import Site
 from tests.support.samples.records import SITE, Event, chapter, check, section, small, step, write
 

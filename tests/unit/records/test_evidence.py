@@ -20,16 +20,16 @@ from in_toto_attestation.predicates.provenance.v1 import provenance_pb2
 from in_toto_attestation.v1 import statement_pb2
 from in_toto_attestation.v1.statement import Statement
 
-from runbook import settings
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.records import closing, files, journal, record, statement
 from runbook.records.record import RECORD
 from runbook.records.statement import PROVENANCE, VERIFICATION
 from runbook.records.verification import chain_in, verify
-from runbook.remote.modes import Mode
-from runbook.rollout import anchors
+from runbook.run.rollout import anchors
 from runbook.signing import keys
 from runbook.signing.envelope import Envelope
+from runbook.site import settings
 from tests.support.doubles.timestamp_authority import serving
 from tests.support.needs import needs_program
 from tests.support.samples.records import full, invoke, small

@@ -11,14 +11,14 @@ import pytest
 from click.testing import CliRunner
 
 from runbook import Chapter, cli, events
+from runbook.engine.changing import begin_change
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
+from runbook.hosts.executions import recording
+from runbook.hosts.executions.execution import OWN_COMMAND
 from runbook.records import record
 from runbook.records.history import History
 from runbook.records.host_history import ChangeFilter
-from runbook.remote.changing import begin_change
-from runbook.remote.executions import recording
-from runbook.remote.executions.execution import OWN_COMMAND
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
 
 SITE = """\
 name: practice

@@ -7,10 +7,10 @@ from dataclasses import astuple
 
 import pytest
 
+from runbook.engine.choices import BACKUP
 from runbook.records.journal import Entry
 from runbook.records.record import FORMAT
 from runbook.records.upgrade import traits_of, upgrade_entry
-from runbook.remote.engine.choices import BACKUP
 
 OFFER = {"command": "runbook apply site.yml --chapters 3"}
 

@@ -9,6 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from runbook.engine.diff import unified_diff
+from runbook.hosts.executions.execution import OWN_COMMAND
 from runbook.records import banner, report
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.briefing.whole import briefing, report_summary
@@ -17,8 +19,6 @@ from runbook.records.filtering import Filtering
 from runbook.records.history import OPENED, History
 from runbook.records.host_history import ChangeFilter
 from runbook.records.record import FORMAT
-from runbook.remote.diff import unified_diff
-from runbook.remote.executions.execution import OWN_COMMAND
 from runbook.views.lines import plain
 from runbook.views.values import changed_rows
 

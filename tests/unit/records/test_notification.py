@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook import settings
 from runbook.records import closing, notification, record
+from runbook.site import settings
 from tests.support.samples.records import small
 
 RECORD = Path("/outputs/20261101T000000Z-lab-000000")

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.modes import Mode
 from runbook.fleet.results import SiteResult
 from runbook.records import closing, record
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
-from runbook.rollout.finished import Finished
+from runbook.run.rollout.finished import Finished
 from tests.support.samples.records import begin, chapter, section, step, write
 
 WOULD = "would change"

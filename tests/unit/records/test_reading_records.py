@@ -13,13 +13,13 @@ import pytest
 from msgspec.structs import replace
 
 from runbook.cli import reading
+from runbook.engine.modes import Mode
 from runbook.errors import RecordError, install_hint
 from runbook.records import closing, crate, files, index, listing, pruning, query, record, terminal
 from runbook.records.difference import compare, without_noise
 from runbook.records.listing import RecordRow
 from runbook.records.pruning import Pruning
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
 from runbook.views.terminal import SafeConsole
 from tests.support.samples.records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 

@@ -15,12 +15,12 @@ import pytest
 
 from runbook._util.hashing import sha256
 from runbook._util.interactive import operator
+from runbook.engine.modes import Mode
 from runbook.errors import RecordError
 from runbook.records import closing, files, journal, record
 from runbook.records.record import source
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
 from tests.support.samples.records import begin, chapter, full, invoke, section, small, write
 
 # content

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from runbook._util.interactive import operator
+from runbook.engine.modes import Mode
 from runbook.records import closing, listing, record, report, terminal
 from runbook.records.history import ChapterHistory
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.section_history import SectionHistory
 from runbook.records.timeline import timelines
-from runbook.remote.modes import Mode
 from tests.support.samples.records import HOSTILE, PICTURE, begin, chapter, check, full, section, step, write
 
 VOID = {"meta", "img", "br", "link", "input"}

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
+from runbook.engine.diff import unified_diff
 from runbook.records import banner, record_json, statement
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.briefing.whole import briefing
 from runbook.records.coverage import Coverage
 from runbook.records.history import History
-from runbook.remote.diff import unified_diff
 
 TIME = "2027-01-04T10:00:00.000Z"
 

@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from runbook import settings
 from runbook._util.hashing import sha256
+from runbook.engine.modes import Mode
 from runbook.records import closing, files, journal, record
 from runbook.records.journal import Fault, Journal
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, VERIFICATION
 from runbook.records.verification import UNFINISHED, Verification, envelope_digests, neighbours, verify
-from runbook.remote.modes import Mode
 from runbook.signing.envelope import Envelope
+from runbook.site import settings
 from tests.support.samples.records import begin, chapter, write
 from tests.support.samples.signers import make_key
 from tests.unit.records.test_attempts import NOTEBOOK, again, run

@@ -19,16 +19,16 @@ from click.testing import CliRunner
 
 from runbook import Chapter, cli, section
 from runbook._util.hashing import sha256
+from runbook.engine.change import Change
 from runbook.errors import ApplyFailed, LockHeld, ParameterError, RecordError
+from runbook.hosts.executions.execution import ExecutionStage
+from runbook.hosts.ssh.streams import write_stream
 from runbook.records import host_history, journal, record
 from runbook.records.record import history_of
 from runbook.records.verification import verify
-from runbook.remote.engine.change import Change
-from runbook.remote.executions.execution import ExecutionStage
-from runbook.remote.ssh.streams import write_stream
-from runbook.rollout.recording import Recording
-from runbook.rollout.resuming.scope import Scope
-from runbook.running.sections import ChapterMisused
+from runbook.run.rollout.recording import Recording
+from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.running.sections import ChapterMisused
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command, File, Lines
 from runbook.steps.api import ApiStep

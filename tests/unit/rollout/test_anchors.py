@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, NoNodeError
 
+from runbook.engine.modes import Mode
 from runbook.records import closing, record
-from runbook.remote.modes import Mode
-from runbook.rollout import anchors
-from runbook.rollout.recording import Recording
+from runbook.run.rollout import anchors
+from runbook.run.rollout.recording import Recording
 from runbook.site import Site
 from tests.support.samples.records import SITE, small
 

@@ -11,13 +11,13 @@ from click.testing import CliRunner
 
 from runbook.cli import main
 from runbook.records import record
-from runbook.rollout.resuming import attempts as resuming
+from runbook.run.rollout.resuming import attempts as resuming
 from tests.support.running.notebook_runs import SITE, kernel_environment
 from tests.unit.rollout.test_approving import Cluster
 
 CHOOSE = """\
 from pathlib import Path
-from runbook.remote.engine.choices import record_choice
+from runbook.engine.choices import record_choice
 
 assert not Path("broken").exists()
 with chapter.section("0.1", "Choose"):

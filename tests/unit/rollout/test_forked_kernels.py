@@ -15,11 +15,11 @@ from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_notebook
 
 import runbook
-from runbook.rollout.kernels.engine import RunbookEngine
-from runbook.rollout.kernels.fork_server import ForkServer
-from runbook.rollout.kernels.forked_kernels import ForkedProvisioner
-from runbook.rollout.kernels.kernel import NotebookKernel
-from runbook.rollout.kernels.kernelspecs import KERNEL
+from runbook.run.rollout.kernels.engine import RunbookEngine
+from runbook.run.rollout.kernels.fork_server import ForkServer
+from runbook.run.rollout.kernels.forked_kernels import ForkedProvisioner
+from runbook.run.rollout.kernels.kernel import NotebookKernel
+from runbook.run.rollout.kernels.kernelspecs import KERNEL
 
 pytestmark = pytest.mark.slow
 

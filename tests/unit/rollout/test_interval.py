@@ -10,9 +10,9 @@ import pytest
 from nbformat.v4 import new_code_cell, new_notebook
 
 from runbook.errors import ParameterError
-from runbook.rollout.notebooks import notebooks_in
-from runbook.rollout.outline import sections_of
-from runbook.rollout.resuming.interval import Outline, Span, select
+from runbook.run.rollout.notebooks import notebooks_in
+from runbook.run.rollout.outline import sections_of
+from runbook.run.rollout.resuming.interval import Outline, Span, select
 
 NOTEBOOKS = notebooks_in(Path(__file__).parents[3] / "notebooks")
 
@@ -89,7 +89,7 @@ def test_unforeseen_section_runs_only_between_two_that_run() -> None:
 
 def test_outline_of_an_edited_notebook(tmp_path: Path) -> None:
     cells = [
-        "import runbook.chapters as all_chapters\nfrom runbook.chapter import section",
+        "import runbook.chapters as all_chapters\nfrom runbook.run.chapter import section",
         'class Mine(all_chapters.MarathonChapter):\n    @section("4.9", "Mine")\n    def mine(self): ...',
         "!echo hello\nm = Mine.open(site_file)",
         "def later():\n    m.install()",

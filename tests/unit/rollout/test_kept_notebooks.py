@@ -10,8 +10,8 @@ import nbformat
 import pytest
 from nbformat.v4 import new_code_cell, new_markdown_cell
 
-from runbook import workspace
 from runbook.records.verification import verify
+from runbook.run import workspace
 from tests.support.running.entries import BIN, COMMANDS, NOTEBOOK, SITE, shop_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

@@ -12,19 +12,19 @@ import pytest
 from click.testing import CliRunner
 
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, RecordError
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.reviewed import as_rollout
 from runbook.records import closing, record
 from runbook.records.history import History
-from runbook.remote.modes import Mode
-from runbook.rollout import loaded
-from runbook.rollout.approvals import last_plan
-from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
-from runbook.rollout.notebooks import Notebook, further_sources
-from runbook.rollout.resuming import attempts as resuming
-from runbook.rollout.supervision import Terms
+from runbook.run.rollout import loaded
+from runbook.run.rollout.approvals import last_plan
+from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.rollout.notebooks import Notebook, further_sources
+from runbook.run.rollout.resuming import attempts as resuming
+from runbook.run.rollout.supervision import Terms
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, kernel_environment
 from tests.support.samples import records as samples

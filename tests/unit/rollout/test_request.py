@@ -9,8 +9,8 @@ import pytest
 
 from runbook.cli.operate import operate
 from runbook.cli.rollout import rollout
-from runbook.remote.modes import Mode
-from runbook.rollout.request import RolloutRequest
+from runbook.engine.modes import Mode
+from runbook.run.rollout.request import RolloutRequest
 
 SITE = Path("site.yml")
 RECORDED: dict[str, Any] = {

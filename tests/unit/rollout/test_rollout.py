@@ -17,12 +17,12 @@ from runbook.cli import main
 from runbook.errors import LockHeld, RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
-from runbook.rollout import run
-from runbook.rollout.interrupting import CLOSING, Interrupted, stop_on_signals
-from runbook.rollout.kernels import engine
-from runbook.rollout.locks import lock_files
-from runbook.rollout.locks.holder import Holder
-from runbook.rollout.locks.lock import SiteLock
+from runbook.run.rollout import run
+from runbook.run.rollout.interrupting import CLOSING, Interrupted, stop_on_signals
+from runbook.run.rollout.kernels import engine
+from runbook.run.rollout.locks import lock_files
+from runbook.run.rollout.locks.holder import Holder
+from runbook.run.rollout.locks.lock import SiteLock
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, rollout
 from tests.support.samples import records
@@ -186,7 +186,7 @@ def no_kernels(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             file.append({"event": "chapter_finished", **chapter, "outcome": "ok", "seconds": 0.1})
 
     monkeypatch.setattr(engine.RunbookEngine, "execute_notebook", execute)
-    monkeypatch.setattr("runbook.rollout.run.NotebookKernel", lambda name, env, *_: Mock(environment=env))
+    monkeypatch.setattr("runbook.run.rollout.run.NotebookKernel", lambda name, env, *_: Mock(environment=env))
     monkeypatch.chdir(tmp_path)
 
 

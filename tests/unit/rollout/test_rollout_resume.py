@@ -16,12 +16,12 @@ from nbformat.v4 import new_code_cell, new_notebook
 from rehearsal.waiting import until
 from runbook._util.hashing import sha256
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.records import journal, record
 from runbook.records.statement import VERIFICATION, derive
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
-from runbook.rollout.locks.lock_files import holder_of
-from runbook.rollout.request import RolloutRequest
+from runbook.run.rollout.locks.lock_files import holder_of
+from runbook.run.rollout.request import RolloutRequest
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of
 from tests.support.samples import records as sample_records
@@ -224,7 +224,7 @@ def test_failed_hosts_are_retried_within_the_earlier_range(
     with record.journal_of(directory) as file:
         file.append({"event": "chapter_started", "section": None, **common})
         file.append({"event": "step", "section": "2.1", **common, **step})
-    monkeypatch.setattr("runbook.rollout.run.run", rollout)
+    monkeypatch.setattr("runbook.run.rollout.run.run", rollout)
     invoke("--retry-failed", str(directory))
     record.release(directory)
     assert started == [(Path("site.yml").absolute(), "apply", {"from": retried[0], "to": retried[1], "hosts": "node1"})]

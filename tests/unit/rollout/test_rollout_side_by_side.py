@@ -22,13 +22,13 @@ from rich.console import Console
 
 from rehearsal.waiting import until
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.errors import RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
-from runbook.remote.modes import Mode
-from runbook.rollout import progress, side_by_side
-from runbook.rollout.kernels import fork_server
-from runbook.rollout.notebooks import notebooks_in
+from runbook.run.rollout import progress, side_by_side
+from runbook.run.rollout.kernels import fork_server
+from runbook.run.rollout.notebooks import notebooks_in
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of, notebook
 
@@ -57,7 +57,7 @@ chapter.nothing_to_do()"""
 PROGRAM = """
 import pathlib, signal
 from runbook.cli import main
-from runbook.rollout import side_by_side
+from runbook.run.rollout import side_by_side
 side_by_side.SHIPPED, side_by_side.AT_ONCE = pathlib.Path("shipped"), 2
 signal.signal(signal.SIGINT, signal.default_int_handler)  # the background jobs of a shell ignore it
 main()

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from runbook.chapter import Chapter
 from runbook.cli import main
 from runbook.errors import LockHeld
 from runbook.records import record
 from runbook.records.verification import verify
-from runbook.rollout.locks.lock_files import holder_of
+from runbook.run.chapter import Chapter
+from runbook.run.rollout.locks.lock_files import holder_of
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, kernels_of
 

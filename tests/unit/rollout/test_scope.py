@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
+from runbook.engine.targets import Limit, Targets
 from runbook.errors import ParameterError
-from runbook.outcomes import Outcome
-from runbook.remote.engine.targets import Limit, Targets
-from runbook.remote.modes import Mode
-from runbook.rollout.notebooks import Notebook
-from runbook.rollout.resuming import scope
-from runbook.rollout.resuming.interval import Span
-from runbook.rollout.resuming.scope import Completed, Scope
+from runbook.run.rollout.notebooks import Notebook
+from runbook.run.rollout.resuming import scope
+from runbook.run.rollout.resuming.interval import Span
+from runbook.run.rollout.resuming.scope import Completed, Scope
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.syslog.steps import ROLES as SYSLOG_ROLES
 from runbook.site import Site

@@ -15,26 +15,26 @@ import pytest
 
 from runbook._util.concurrency import poll
 from runbook._util.hashing import sha256
-from runbook.causes import Area, diagnosis
-from runbook.chapter import Chapter, section
+from runbook.cluster.causes import Area, diagnosis
+from runbook.engine.change import Change
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome, Precondition, require
+from runbook.engine.modes import Status
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.cache import FactStore
-from runbook.facts.files import FileText
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.cache import FactStore
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.ssh.state_directory import Upload
 from runbook.records import journal
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.engine.change import Change
-from runbook.remote.modes import Status
-from runbook.remote.ssh.state_directory import Upload
-from runbook.rollout.notebooks import Notebook
-from runbook.rollout.resuming.interval import Span
-from runbook.rollout.resuming.scope import Scope
-from runbook.rollout.side_by_side import SHIPPED, is_shipped
-from runbook.rollout.supervision import Terms, supervising
+from runbook.run.chapter import Chapter, section
+from runbook.run.rollout.notebooks import Notebook
+from runbook.run.rollout.resuming.interval import Span
+from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.rollout.side_by_side import SHIPPED, is_shipped
+from runbook.run.rollout.supervision import Terms, supervising
 from runbook.site import Site
 from runbook.steps import Lines
+from runbook.views.findings import Finding, Severity
 from tests.support.hosts.loopback import Fleet
 
 

@@ -8,13 +8,13 @@ from unittest.mock import Mock
 import pytest
 
 from runbook._util.concurrency import run_concurrently
-from runbook.chapter import Chapter
+from runbook.engine.changing import begin_change
 from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import journal
-from runbook.remote.changing import begin_change
-from runbook.rollout import supervision
-from runbook.rollout.locks.lock import SiteLock
-from runbook.rollout.supervision import Supervisor, Terms, supervising
+from runbook.run.chapter import Chapter
+from runbook.run.rollout import supervision
+from runbook.run.rollout.locks.lock import SiteLock
+from runbook.run.rollout.supervision import Supervisor, Terms, supervising
 from tests.support.running.notebook_runs import SITE
 
 

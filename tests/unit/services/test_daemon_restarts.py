@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts import Unknown
-from runbook.facts.docker import SETTINGS, DockerInfo
-from runbook.facts.fact import Fetched
-from runbook.facts.packages import ChangedFile, ChangedFiles, InstalledPackage
-from runbook.facts.processes import Process
-from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.docker import SETTINGS, DockerInfo
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.packages import ChangedFile, ChangedFiles, InstalledPackage
+from runbook.hosts.facts.processes import Process
+from runbook.hosts.facts.yum import Offer, OfferedPackage
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService

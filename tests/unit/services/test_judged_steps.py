@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.change import Change
+from runbook.engine.guarding import rules_of
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.guarding import rules_of
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
 from runbook.services.docker.checks import MarathonTasks
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.workload import REMEMBER

@@ -10,12 +10,12 @@ from contextlib import nullcontext
 
 import pytest
 
-from runbook.causes import Area
+from runbook.cluster.causes import Area
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import StepFailed
 from runbook.operations.drain import ReturnSlaves
 from runbook.pages.board.readers import event_of
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.running import running_differences
 from runbook.services.marathon.client import InstanceView, Marathon
@@ -98,7 +98,7 @@ def with_unit(unit: str) -> MesosHost:
 
 
 def test_a_slave_that_comes_back_deactivated_is_reactivated(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+    monkeypatch.setattr("runbook.engine.checks.poll", lambda ask, **options: ask())
     cluster = FakeSlaves(monkeypatch)
     away = cluster.slaves.pop("node3") | {"capabilities": ["AGENT_DRAINING"]}
     drained = {"active": False, "deactivated": True, "drain_info": {"state": "DRAINED"}}

@@ -7,12 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from runbook.findings import Severity
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
 from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.backup.znodes.summary import StoredTasks
 from runbook.operations.backup.znodes.tree import parsed
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.marathon.client import AppChange, Marathon
@@ -21,6 +20,7 @@ from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
+from runbook.views.findings import Severity
 from tests.support.hosts.local import PRESENT
 from tests.support.models.daemons import install_mesos, start
 from tests.support.models.host import ModelHost

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from runbook.facts.logs import JournalLines, JournalMatches, LogLines, MatchingLines
-from runbook.facts.processes import Process
-from runbook.facts.system import Clock
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.hosts.facts.logs import JournalLines, JournalMatches, LogLines, MatchingLines
+from runbook.hosts.facts.processes import Process
+from runbook.hosts.facts.system import Clock
 from runbook.services.common import logs
 from runbook.services.marathon.instances import stalls
 from runbook.services.mesos.client import MesosMaster

@@ -7,24 +7,24 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.guarding import daemon_support
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
 from runbook.errors import ApplyFailed, StepFailed
-from runbook.facts import FactUnknown, Found, Missing, Unknown
-from runbook.facts.containers import RunningContainers
-from runbook.facts.fact import Fetched
-from runbook.facts.logs import LogLines, MatchingLines
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import HostPlatform, ProgramPath
-from runbook.facts.units import ManagerEnvironment, Unit
+from runbook.hosts.facts import FactUnknown, Found, Missing, Unknown
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.logs import LogLines, MatchingLines
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.system import HostPlatform, ProgramPath
+from runbook.hosts.facts.units import ManagerEnvironment, Unit
 from runbook.operations.backup.software.coverage import lacking
 from runbook.operations.backup.software.inventory import HostSoftware
-from runbook.remote.engine.guarding import daemon_support
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
 from runbook.services.common.daemon.steps import BlockUnitStart
 from runbook.services.common.systems import require_systemd
 from runbook.services.common.versions import version_numbers, without_distribution
 from runbook.services.marathon.instances.stalls import EVENTS, is_stalled
-from runbook.services.overview.rules.versions import packages
+from runbook.services.platform.rules.versions import packages
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.review import require_installable
@@ -154,8 +154,8 @@ def two_hosts(site: Site, monkeypatch: pytest.MonkeyPatch) -> Hosts:
     """Two models, of which the second has no systemd. A script for either fails the test."""
     first, second, *_ = (host.name for host in site.having("mesos_slave"))
     on_models(monkeypatch, lambda name: ModelHost(platform=UBUNTU if name == second else DEBIAN).mkdir("/etc"))
-    monkeypatch.setattr("runbook.remote.ssh.session.SshSession.execute", lambda *_, **__: pytest.fail("a script ran"))
-    monkeypatch.setattr("runbook.remote.ssh.routes.use", lambda site: None)
+    monkeypatch.setattr("runbook.hosts.ssh.session.SshSession.execute", lambda *_, **__: pytest.fail("a script ran"))
+    monkeypatch.setattr("runbook.hosts.ssh.routes.use", lambda site: None)
     return Hosts.of(site).only(first, second).for_daemons()
 
 

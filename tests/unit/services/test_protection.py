@@ -18,7 +18,6 @@ import pytest
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
 from runbook.errors import ParameterError, ServiceError, StepFailed
-from runbook.findings import Severity
 from runbook.operations.adopt.adoption import accepted
 from runbook.operations.adopt.discovery import Access
 from runbook.operations.adopt.parameters import parameters
@@ -33,6 +32,7 @@ from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import flag_differences
 from runbook.site import Site
+from runbook.views.findings import Severity
 from tests.support.doubles.http_server import Loopback, Request, answer
 from tests.support.hosts.local import LocalHost
 from tests.support.models.adopted_hosts import discovery, replacing

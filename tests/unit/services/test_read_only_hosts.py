@@ -8,17 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes.diagnosis import for_site
-from runbook.chapter import Chapter
+from runbook.cluster.causes.diagnosis import for_site
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import ChapterFailed, DriftFound, ParameterError, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.system import Platform
-from runbook.findings import Finding
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.system import Platform
 from runbook.records.summary import Summary
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.rollout.resuming.scope import Scope
+from runbook.run.chapter import Chapter
+from runbook.run.rollout.resuming.scope import Scope
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.common.systems import require_systemd
 from runbook.services.mesos.client import MesosMaster
@@ -27,6 +26,7 @@ from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.running import RunningMember, refuse_partial_list
 from runbook.site import Site
 from runbook.steps import Absent
+from runbook.views.findings import Finding
 from tests.support.models.host import ModelHost, on_models
 
 SITE = Site.parse(
@@ -44,7 +44,7 @@ hosts:
 @pytest.fixture(autouse=True)
 def models(monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: ModelHost().mkdir("/etc"))
-    monkeypatch.setattr("runbook.remote.ssh.session.SshSession.execute", lambda *_, **__: pytest.fail("a script ran"))
+    monkeypatch.setattr("runbook.hosts.ssh.session.SshSession.execute", lambda *_, **__: pytest.fail("a script ran"))
 
 
 @pytest.mark.parametrize("mode", Mode)

@@ -14,18 +14,17 @@ import pytest
 
 from rehearsal.doubles.registry_web.server import Server, Settings
 from runbook._util.hashing import sha256
-from runbook.causes import ClusterReading
+from runbook.cluster.causes import ClusterReading
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
+from runbook.engine.results import ApplyResult
 from runbook.errors import (
     EndpointUnreachable,
     ParameterError,
     RunbookError,
 )
-from runbook.facts.firewall import FilterRules
-from runbook.facts.replies import HttpReply, Reply
-from runbook.findings import Finding
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
-from runbook.remote.results import ApplyResult
+from runbook.hosts.facts.firewall import FilterRules
+from runbook.hosts.facts.replies import HttpReply, Reply
 from runbook.secrets import Secret, redact
 from runbook.services.common.http.client import Endpoint
 from runbook.services.registry.container import ContainerReport
@@ -36,6 +35,7 @@ from runbook.services.registry_web.client import Listing, read_listing
 from runbook.services.registry_web.rules import web_ui as rules
 from runbook.services.registry_web.steps import container, generation_of, queried_address, variables
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.doubles.http_server import Loopback, answer
 from tests.support.doubles.registry import FakeRegistry
 from tests.support.models.cluster import ModelCluster

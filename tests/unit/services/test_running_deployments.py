@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from runbook.remote.engine.change import Change
+from runbook.engine.change import Change
 from runbook.services.common.deployments import CLAIM, none_runs
 from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.master.guards import MasterGuard

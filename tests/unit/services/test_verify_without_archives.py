@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import ManifestUnknown, ParameterError
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.docker.steps import image_steps
 from runbook.services.registry import checks
 from runbook.services.registry.client import Registry

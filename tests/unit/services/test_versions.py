@@ -13,24 +13,23 @@ import pytest
 
 from docs import versions as documentation
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import UPGRADE
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
-from runbook.facts import FactAnswer, Found, Unknown
-from runbook.facts.containers import RunningContainers
-from runbook.facts.docker import DockerInfo
-from runbook.facts.files import FileText
-from runbook.facts.logs import LogLines, MatchingLines
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.processes import Processes
-from runbook.facts.system import Clock
-from runbook.facts.units import Unit, UnitState
-from runbook.facts.yum import OfferedPackage
-from runbook.findings import Severity
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.gates.approval import UPGRADE
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.hosts.facts import FactAnswer, Found, Unknown
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.facts.logs import LogLines, MatchingLines
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.processes import Processes
+from runbook.hosts.facts.system import Clock
+from runbook.hosts.facts.units import Unit, UnitState
+from runbook.hosts.facts.yum import OfferedPackage
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.marathon.instances import steps as marathon
@@ -39,7 +38,7 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.mysql import data_version
-from runbook.services.overview.rules.versions import packages
+from runbook.services.platform.rules.versions import packages
 from runbook.services.registry import steps as registry
 from runbook.services.versions import review
 from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
@@ -52,6 +51,7 @@ from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.install import Installation
 from runbook.site import Role, Site
 from runbook.steps import Package
+from runbook.views.findings import Severity
 from tests.support.hosts.local import PRESENT, LocalHost, write_program
 from tests.support.logged_ids import logged_ids
 from tests.support.models.cluster import ModelCluster

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.modes import Mode
 from runbook.errors import ParameterError
 from runbook.records import record
-from runbook.remote.modes import Mode
 from runbook.site import Site, read_app, read_apps
 
 HOST = "name: demo\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]\n"

@@ -5,11 +5,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from runbook import settings
 from runbook.cli import main
 from runbook.errors import ParameterError, Problem
 from runbook.records.notification import words_of
-from runbook.site import Site
+from runbook.site import Site, settings
 from runbook.site.arguments import OperationArguments, validated
 from runbook.site.effects import partly_without_effect
 

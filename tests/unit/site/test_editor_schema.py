@@ -7,8 +7,8 @@ import pytest
 from jsonschema import Draft7Validator
 
 from runbook.errors import ParameterError
+from runbook.run.workspace import layout
 from runbook.site import Site, editor_schema
-from runbook.workspace import layout
 from tests.support.editor import complaints, complaints_by_own_schema
 from tests.support.paths import CHECKOUT
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.diff import unified_diff
 from runbook.errors import ParameterError
 from runbook.operations.bundle.screening import _find_secret_places
-from runbook.remote.diff import unified_diff
 from runbook.secrets import mask, mask_message, redact, redaction, register
 from runbook.secrets.recognition import may_hold_secret
 from runbook.services.common.daemon.hiding import hidden

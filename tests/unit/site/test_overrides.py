@@ -10,13 +10,13 @@ import pytest
 
 from runbook.errors import ParameterError
 from runbook.operations.collect.sources import variables
+from runbook.overview.host_report import required_space
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.client import master_url, slave_url
 from runbook.services.mesos.configuration import desired_master, desired_slave
 from runbook.services.mesos.flags import master_flags, running_slave_flags
-from runbook.services.overview.host_report import required_space
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.site import Site
 from runbook.site.overrides import OVERRIDABLE

@@ -14,17 +14,17 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.hosts import Output
 from runbook.errors import ParameterError
-from runbook.facts.disks import Disk
-from runbook.remote.hosts import Output
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts.disks import Disk
+from runbook.hosts.ssh.shell import quote
+from runbook.overview import checks
+from runbook.overview.host_report import HostReport
 from runbook.services.common.daemon.start_script import Shell
 from runbook.services.common.host_data import host_data
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.mysql.host import shares
 from runbook.services.mysql.steps import mysql_app
-from runbook.services.overview import checks
-from runbook.services.overview.host_report import HostReport
 from runbook.services.syslog import order
 from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import report

@@ -19,9 +19,9 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from runbook.cli import main
+from runbook.engine.hosts import Hosts
 from runbook.errors import ParameterError, Problem
-from runbook.remote.hosts import Hosts
-from runbook.rollout.notebooks import Notebook, choose
+from runbook.run.rollout.notebooks import Notebook, choose
 from runbook.services.marathon.definitions import app_from_file
 from runbook.site import GATES, Site
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from runbook.chapter import Chapter
 from runbook.cli import main
 from runbook.errors import ParameterError
-from runbook.running.opening import load_site
+from runbook.overview import preflight
+from runbook.run.chapter import Chapter
+from runbook.run.running.opening import load_site
 from runbook.secrets import redact
-from runbook.services.overview import preflight
 from runbook.site import Site
 from runbook.site.rollout_secrets import check_rollout_secrets
 

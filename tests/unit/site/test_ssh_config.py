@@ -12,11 +12,11 @@ import pytest
 from click.testing import CliRunner
 
 from runbook.cli import main
+from runbook.engine.modes import Mode
 from runbook.errors import ParameterError
+from runbook.hosts.ssh.login import Login
 from runbook.operations.adopt import Access
 from runbook.records import record
-from runbook.remote.modes import Mode
-from runbook.remote.ssh.login import Login
 from runbook.site import Site, ssh_config
 from runbook.site.ssh_config import SshConfig
 from runbook.site.ssh_keywords import IGNORED, USED

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 import pytest
 
 from runbook import events
+from runbook.engine.change import Change
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode
 from runbook.errors import ApplyFailed, EndpointUnreachable, GateRefused, StepFailed
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode
 from runbook.steps.api import ApiStep, run
 
 

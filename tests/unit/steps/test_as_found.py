@@ -13,18 +13,18 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts.as_found import AsFound, FirstReading
-from runbook.facts.files import LinkStatus, WrongLabel
-from runbook.facts.packages import ChangedFile, ChangedFiles
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts.as_found import AsFound, FirstReading
+from runbook.hosts.facts.files import LinkStatus, WrongLabel
+from runbook.hosts.facts.packages import ChangedFile, ChangedFiles
+from runbook.overview.host_report import has_loopback_as_found
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.protection import url_file
 from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.configuration import desired_master, desired_slave
-from runbook.services.overview.host_report import has_loopback_as_found
 from runbook.services.registry import trust
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.site import Site

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote.engine.restartable import DaemonReading
+from runbook.engine.restartable import DaemonReading
 from runbook.steps.container_rollback import return_of
 from tests.support.hosts.local import write_program
 

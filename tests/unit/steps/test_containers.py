@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.probing import ProbedState
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown, Unknown
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.docker import DockerInfo, DockerReport
-from runbook.facts.files import FileDigest
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import ProbedState
-from runbook.remote.ssh.state_directory import artifact_path
+from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.docker import DockerInfo, DockerReport
+from runbook.hosts.facts.files import FileDigest
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.ssh.state_directory import artifact_path
 from runbook.secrets import Secret
 from runbook.steps import containers, services
 from runbook.steps.containers import Container, published
@@ -610,7 +610,7 @@ esac
 
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setattr(services, "STEADY", 0.2)
     monkeypatch.setattr(containers, "START_TRIES", 2)
     directory = tmp_path / "bin"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote.engine.change import Change
+from runbook.engine.change import Change
 from runbook.site import Site
 from runbook.steps import Package, Service
 from runbook.steps.daemons import roles_of_unit

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts.listeners import listeners
-from runbook.remote.probes import HOST_PROCESSES
+from runbook.engine.probes import HOST_PROCESSES
+from runbook.hosts.facts.listeners import listeners
 from runbook.steps import CommandService
 from tests.support.hosts.local import PRESENT, SHELLS, LocalHost
 from tests.support.models.host import ModelHost

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts.as_found import AsFound, FirstReading
-from runbook.facts.docker import SETTINGS
-from runbook.facts.files import DirectoryLabels
+from runbook.hosts.facts.as_found import AsFound, FirstReading
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.files import DirectoryLabels
 from runbook.steps.labels import ContainerDirectory
 from tests.support.hosts.local import PRESENT, LocalHost
 from tests.support.models.docker import running_docker
@@ -43,7 +43,7 @@ def host(request: pytest.FixtureRequest, tmp_path: Path) -> LocalHost:
 def selinux_docker(monkeypatch: pytest.MonkeyPatch) -> None:
     """A process with the command line of CentOS' docker."""
     daemon = ModelHost().run(7, "docker", "daemon", "--selinux-enabled").processes[7]
-    monkeypatch.setattr("runbook.facts.docker.docker_daemon", lambda host: daemon)
+    monkeypatch.setattr("runbook.hosts.facts.docker.docker_daemon", lambda host: daemon)
 
 
 def test_nothing_is_labelled_if_docker_does_not_use_selinux() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts.processes import Process
+from runbook.hosts.facts.processes import Process
 from runbook.steps import Service
 from runbook.steps.services import newer, started_at
 from tests.support.hosts.local import LocalHost, write_program

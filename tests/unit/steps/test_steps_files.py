@@ -15,10 +15,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed, StepFailed
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import Piece
+from runbook.hosts.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
 from tests.support.hosts.local import MINE, LocalHost, one_line
 from tests.support.hosts.loopback import Fleet

@@ -16,11 +16,11 @@ import yaml
 
 from runbook import steps
 from runbook._util.hashing import sha256
+from runbook.engine.change import Change
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import Unknown
-from runbook.facts.fact import Fact
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.fact import Fact
 from tests.support.models.host import ModelHost
 
 GOLDEN = Path(__file__).parents[1] / "golden"

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts.fact import Fetched
-from runbook.facts.files import RealPath
-from runbook.facts.packages import ChangedFiles
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.files import RealPath
+from runbook.hosts.facts.packages import ChangedFiles
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.docker.steps import DOCUMENTS_COMMAND
 from runbook.steps.units import PackagedUnit, SafePaths

@@ -7,9 +7,9 @@ import pytest
 from IPython.core.formatters import DisplayFormatter
 
 from runbook import steps
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.records import journal
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
 from runbook.steps.json_file import JsonMembers
 from runbook.views.change_table import SHORT
 from tests.support.models.host import ModelHost

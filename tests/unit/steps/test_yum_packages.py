@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.change import Change
+from runbook.engine.probing import state_on
+from runbook.engine.step import ANYTHING
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.containers import RunningContainers
-from runbook.facts.fact import Fetched
-from runbook.facts.host import FactBatch
-from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import state_on
-from runbook.remote.engine.step import ANYTHING
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.facts.yum import Offer, OfferedPackage
 from runbook.services.docker.steps import DockerPackage
 from runbook.steps import Package
 from tests.support.models.host import ModelHost

@@ -11,8 +11,8 @@ import pyrage
 import pytest
 from click.testing import CliRunner, Result
 
-from runbook.causes.thresholds import Thresholds
 from runbook.cli import main
+from runbook.cluster.causes.thresholds import Thresholds
 from runbook.errors import ParameterError
 from runbook.operations.backup.arguments import BackupSource
 from runbook.operations.backup.saving import BackUp

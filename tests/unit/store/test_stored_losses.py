@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes.thresholds import Thresholds
-from runbook.findings import Finding
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.engine.hosts import Hosts
 from runbook.operations.cluster_check import backups
-from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.store import Backup, Store
 from runbook.store.ledger import LossLedger, VanishedStore
 from runbook.store.proofs import ProofResult, keep_proofs
+from runbook.views.findings import Finding
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import ORDERS, USERS, command, made
 

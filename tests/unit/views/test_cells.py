@@ -14,8 +14,8 @@ import pytest
 from matplotlib.figure import Figure
 
 from runbook import events
+from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.records import results
-from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.services.common.typed_table import shared_frame
 from runbook.views.cells import NO_COUNT, SPAN, TIME, count_cell, flag_cell, span_cell, time_cell, to_typed
 from runbook.views.tables import Table, text_rows

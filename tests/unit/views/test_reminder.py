@@ -4,13 +4,13 @@ import queue
 from unittest.mock import Mock
 
 from runbook import events
-from runbook.facts.docker import DockerInfo
-from runbook.facts.files import PathStatus
-from runbook.facts.host import batches_of
-from runbook.remote import trace
-from runbook.remote.engine.fetching import fetch
-from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import Frame, Transcript
+from runbook.engine.applying.fetching import fetch
+from runbook.hosts import trace
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.host import batches_of
+from runbook.hosts.ssh.session import SshSession
+from runbook.hosts.ssh.shell import Frame, Transcript
 from runbook.views import reminder
 from runbook.views.reminder import Reminder
 

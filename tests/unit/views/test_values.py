@@ -2,7 +2,7 @@
 
 import pytest
 
-from runbook.remote.diff import before_after, unified_diff
+from runbook.engine.diff import before_after, unified_diff
 from runbook.views.values import list_values
 
 

@@ -11,8 +11,8 @@ from click.testing import CliRunner
 from runbook._util.paths import MANIFEST
 from runbook.cli import main
 from runbook.errors import ParameterError, RunbookError
+from runbook.run.workspace import layout
 from runbook.site import Site
-from runbook.workspace import layout
 
 HOSTS = ("a=192.0.2.11", "db.example.org", "192.0.2.13", "192.0.2.14")
 

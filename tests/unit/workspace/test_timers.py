@@ -24,14 +24,14 @@ from rehearsal.waiting import until
 from runbook.cli import main
 from runbook.cli.unattended import missed_backup
 from runbook.cli.unattended import unattended as unattended_command
+from runbook.engine.modes import Mode
 from runbook.operations.adopt.nightly import KEEP
 from runbook.records import closing, notification, record
-from runbook.remote.modes import Mode
+from runbook.run.workspace import installing, layout
+from runbook.run.workspace.timers import JOBS
 from runbook.site import Site
 from runbook.store import Store
 from runbook.store.policy import selected_times, with_default_period
-from runbook.workspace import installing, layout
-from runbook.workspace.timers import JOBS
 from tests.support import guide
 from tests.support.samples.backups import DEAD, WHOLE, made
 

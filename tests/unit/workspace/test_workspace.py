@@ -12,24 +12,24 @@ import pytest
 import requests
 from nbformat.v4 import new_output
 
-from runbook import chapter as chapter_module
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
 from runbook.errors import LockHeld, ParameterError, Problem, RunbookError, SecretError
-from runbook.findings import Severity
-from runbook.outcomes import Outcome
+from runbook.overview.parts import PartStatus
+from runbook.overview.status import ClusterStatus
 from runbook.pages.start import status
 from runbook.records import notebook_outputs, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Journal
-from runbook.remote.modes import Mode
-from runbook.rollout.parameter_cells import with_values
-from runbook.rollout.recording import Recording
-from runbook.running.run import ChapterRun
+from runbook.run import chapter as chapter_module
+from runbook.run.rollout.parameter_cells import with_values
+from runbook.run.rollout.recording import Recording
+from runbook.run.running.run import ChapterRun
+from runbook.run.workspace import copies, settings, state
+from runbook.run.workspace.server import serve
 from runbook.secrets import register
-from runbook.services.overview.parts import PartStatus
-from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
-from runbook.workspace import copies, settings, state
-from runbook.workspace.server import serve
+from runbook.views.findings import Severity
 from tests.support.running.notebook_runs import SITE, chapters
 from tests.support.running.open_site import opened
 
@@ -48,8 +48,8 @@ class MasterPractice(chapter_module.Chapter):
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The record of a workspace with three chapters, which this process continues like a kernel of JupyterLab."""
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
-    monkeypatch.setattr("runbook.running.record.is_interactive", lambda: True)
-    monkeypatch.setattr("runbook.running.opening.injected_names", list)
+    monkeypatch.setattr("runbook.run.running.record.is_interactive", lambda: True)
+    monkeypatch.setattr("runbook.run.running.opening.injected_names", list)
     site = Site.load(SITE)
     recording = Recording.open(site, Mode.APPLY, tmp_path / "outputs", print, takes_lock=False)
     originals = chapters(tmp_path / "notebooks", "nothing_to_do", "changes", "fails")

@@ -17,6 +17,9 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import first, plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition, require
+from runbook.engine.gates.request import GateRequest
 from runbook.errors import (
     ApplyFailed,
     BackupError,
@@ -27,8 +30,8 @@ from runbook.errors import (
     StepFailed,
 )
 from runbook.events import Note, emit_progress
-from runbook.facts import FactUnknown
-from runbook.facts.files import PathStatus, RealPath
+from runbook.hosts.facts import FactUnknown
+from runbook.hosts.facts.files import PathStatus, RealPath
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.apps import service_ports
 from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
@@ -38,9 +41,6 @@ from runbook.operations.backup.data.places import mysql_app
 from runbook.operations.backup.data.volumes import StandIn, list_stand_ins, locate_volume, with_stand_ins
 from runbook.operations.backup.links import is_below
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
-from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.request import GateRequest
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, is_host_access, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health

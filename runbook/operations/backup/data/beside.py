@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
+from runbook.engine.checks import Precondition
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError
-from runbook.facts.files import LinkStatus
+from runbook.hosts.facts.files import LinkStatus
 from runbook.operations.backup.data.directory import AppDirectory
 from runbook.operations.backup.data.part import ATTRIBUTES_DIFFER, DataPart, DataPlan, DataTarget
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.checks import Precondition
-from runbook.remote.hosts import Hosts
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup
 

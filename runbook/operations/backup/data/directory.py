@@ -14,14 +14,14 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from runbook.facts.containers import running_containers
-from runbook.facts.disks import MOUNTS, Disk, DiskSpace, read_mounts
-from runbook.facts.files import FileText, PathStatus, RealPath, text_of
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts.containers import running_containers
+from runbook.hosts.facts.disks import MOUNTS, Disk, DiskSpace, read_mounts
+from runbook.hosts.facts.files import FileText, PathStatus, RealPath, text_of
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.archives import list_script
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.streams import read_stream
 
 INNER_MOUNT_HINT = "unmount it for the restore, or restore to another path with --into and copy the files back"
 """How to get the data of a directory back that has a further file system mounted within it."""

@@ -18,11 +18,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from runbook.facts.disks import DiskUsage
-from runbook.facts.files import DirectoryEntries
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts.disks import DiskUsage
+from runbook.hosts.facts.files import DirectoryEntries
+from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import WORK, WORK_STAGED, WORK_SWITCH, XATTRS, AppDirectory
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
 
 # The app can write to the directory, so root follows no link there.
 _PREPARE = """\

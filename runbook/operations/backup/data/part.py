@@ -16,9 +16,15 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import size
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition, require
+from runbook.engine.diff import ABSENT, before_after
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, HostUnreachable, StepFailed
 from runbook.events import Note
-from runbook.facts.disks import DiskUsage
+from runbook.hosts.facts.disks import DiskUsage
+from runbook.hosts.ssh.streams import write_stream
 from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, WORK, AppDirectory, DirectoryState
 from runbook.operations.backup.data.mount_point import MountedDirectory
 from runbook.operations.backup.data.places import HostPlaces, mysql_app
@@ -37,12 +43,6 @@ from runbook.operations.backup.data.volumes import (
 )
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.diff import ABSENT, before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.streams import write_stream
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import STATE, App, without_fields

@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
-from runbook.facts import Found
-from runbook.facts.docker import DockerInfo, daemon_json
-from runbook.facts.files import RealPath
-from runbook.facts.host import HostFacts
-from runbook.facts.users import HomeDirectory
-from runbook.remote.engine.step import check_path
-from runbook.remote.ssh.state_directory import state_path
+from runbook.engine.step import check_path
+from runbook.hosts.facts import Found
+from runbook.hosts.facts.docker import DockerInfo, daemon_json
+from runbook.hosts.facts.files import RealPath
+from runbook.hosts.facts.host import HostFacts
+from runbook.hosts.facts.users import HomeDirectory
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.normal_form import app_id
 from runbook.site import Site

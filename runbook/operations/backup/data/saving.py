@@ -12,17 +12,17 @@ import msgspec
 
 from runbook._util.decoding import from_builtins
 from runbook._util.wording import first, size
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, StoreFull
-from runbook.facts import Found
-from runbook.facts.disks import DiskUsage
-from runbook.facts.files import PathStatus
+from runbook.hosts.facts import Found
+from runbook.hosts.facts.disks import DiskUsage
+from runbook.hosts.facts.files import PathStatus
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, counted, is_log
 from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, AppDirectory
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.survey import DataSurvey
 from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded
-from runbook.remote.hosts import Hosts
 from runbook.store import BackupWriter, Entry, PartHealth
 from runbook.store.directory import StoreDirectory
 

@@ -6,8 +6,8 @@ import posixpath
 from dataclasses import dataclass
 from datetime import datetime
 
+from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import AppDirectory, build_archive_script
-from runbook.remote.ssh.shell import quote
 
 
 @dataclass(frozen=True, order=True)

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostTimeout, HostUnreachable
-from runbook.facts.files import DirectoryEntries, text_of
+from runbook.hosts.facts.files import DirectoryEntries, text_of
 from runbook.operations.backup.archives import ARCHIVE_ERRORS
 from runbook.operations.backup.data.directory import AppDirectory
 from runbook.operations.backup.data.places import HostPlaces, mysql_app
@@ -23,7 +24,6 @@ from runbook.operations.backup.data.volumes import (
 )
 from runbook.operations.backup.exclusions import advise_excluding, is_excluded
 from runbook.operations.backup.mounts import LiveMount, find_containers, list_mounts
-from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import ANONYMOUS_NAME, DataVolume, Storage, data_volumes
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, tied_to

@@ -16,11 +16,11 @@ import msgspec
 
 from runbook._util.decoding import from_builtins
 from runbook.errors import BackupError
-from runbook.facts.docker import DockerInfo
-from runbook.facts.files import matching_files
-from runbook.facts.host import HostFacts
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.files import matching_files
+from runbook.hosts.facts.host import HostFacts
+from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import AppDirectory
-from runbook.remote.ssh.shell import quote
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import docker_of

@@ -11,6 +11,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 from runbook._util.wording import first, plural
+from runbook.engine.checks import Precondition
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, RunbookError, StepFailed
 from runbook.events import Note
 from runbook.operations.backup.database.part import ROOM, DatabasePart
@@ -18,8 +20,6 @@ from runbook.operations.backup.database.plan import DatabasePlan, row_difference
 from runbook.operations.backup.database.staging import large_packets, load_table
 from runbook.operations.backup.part import Clearance, Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.checks import Precondition
-from runbook.remote.hosts import Hosts
 from runbook.services.mysql.binary_log import LogPosition, has_position
 from runbook.services.mysql.catalog import SYSTEM, list_items, referring_keys
 from runbook.services.mysql.console import SqlConsole

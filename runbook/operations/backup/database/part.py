@@ -8,10 +8,14 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from runbook._util.wording import first, plural, size
+from runbook.engine.checks import CheckOutcome, Precondition, unmet
+from runbook.engine.gates.rounds import ROUNDS
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.fact import Found
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.fact import Found
 from runbook.operations.backup.archives import ARCHIVE_ERRORS
 from runbook.operations.backup.configuration import known_paths
 from runbook.operations.backup.database.holding import HeldSaver, HeldTables
@@ -24,10 +28,6 @@ from runbook.operations.backup.links import is_below
 from runbook.operations.backup.mounts import list_mounts
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.checks import CheckOutcome, Precondition, unmet
-from runbook.remote.gates.rounds import ROUNDS
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.mysql.catalog import ReferringKey, list_items, referring_keys, table_sizes
 from runbook.services.mysql.connections import ClientNames, connections
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed

@@ -9,6 +9,7 @@ from functools import cached_property
 import pandas as pd
 
 from runbook._util.wording import first
+from runbook.engine.gates.request import GateRequest
 from runbook.errors import BackupError
 from runbook.events import Note
 from runbook.operations.backup.database.reading import ItemReader
@@ -16,7 +17,6 @@ from runbook.operations.backup.database.saved import ACCOUNTS, SavedDatabase
 from runbook.operations.backup.database.saving import without_transactions
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.gates.request import GateRequest
 from runbook.services.mysql.accounts import Accounts, Privilege, lacking_privileges, read_accounts, stale_grants
 from runbook.services.mysql.catalog import INVALID, list_items, referring_keys, server_version
 from runbook.services.mysql.console import SqlConsole

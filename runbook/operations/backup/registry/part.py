@@ -11,6 +11,10 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import first, plural
+from runbook.engine.checks import CheckOutcome, Precondition, require
+from runbook.engine.diff import ABSENT, before_after
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, EndpointTimeout, EndpointUnreachable, ServiceError
 from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -18,10 +22,6 @@ from runbook.operations.backup.registry.drift import ImageDrift, RegistryCompari
 from runbook.operations.backup.registry.entries import IMAGES, SavedRegistry, entry_name, save_images
 from runbook.operations.backup.registry.repair import RegistryRepair
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.diff import ABSENT, before_after
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
 from runbook.services.registry.checks import answers
 from runbook.services.registry.client import Registry
 from runbook.services.registry.container import inspect

@@ -10,13 +10,13 @@ from contextlib import closing
 from functools import partial
 
 from runbook._util.pipes import pipeline
+from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.software.harvest import COUNT, Harvest
 from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.software.inventory import UsedImage
 from runbook.operations.backup.software.parsing import parse_image, parse_zookeeper
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.streams import read_stream
 from runbook.services.zookeeper.install import MARKER
 from runbook.site import Site
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from runbook.facts import Unknown
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Unknown
 from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import zookeeper_file
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.inventory import HostSoftware
-from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.store import Backup
 

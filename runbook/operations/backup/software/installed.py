@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.ssh.shell import quote
 
 # A JVM keeps the jars of its class path open.
 _JARS = r"""

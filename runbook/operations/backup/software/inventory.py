@@ -10,18 +10,18 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from runbook._util.concurrency import run_concurrently
+from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, StepFailed
-from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.containers import running_containers
-from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
-from runbook.facts.files import PathStatus, RealPath
-from runbook.facts.images import InspectedImage
-from runbook.facts.packages import PackageBuild, Providers, installed_version
-from runbook.facts.system import ProgramPath
+from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.containers import running_containers
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.files import PathStatus, RealPath
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.packages import PackageBuild, Providers, installed_version
+from runbook.hosts.facts.system import ProgramPath
 from runbook.operations.backup.exclusions import is_excluded
 from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.software.rebuilding import REBUILT
-from runbook.remote.hosts import Hosts
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.site import HostParameters, Site

@@ -19,20 +19,20 @@ from typing import IO
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import open_regular
 from runbook._util.pipes import pipeline
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.files import FileDigest, PathStatus
-from runbook.facts.packages import ChangedFile, ChangedFiles, PackageHeader
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.files import FileDigest, PathStatus
+from runbook.hosts.facts.packages import ChangedFile, ChangedFiles, PackageHeader
+from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.state_directory import state_path
+from runbook.hosts.ssh.streams import CHUNK, read_stream
 from runbook.operations.backup.archives import require_arrival
 from runbook.operations.backup.software.harvest import ASKED, COUNT, Harvest, files_in
 from runbook.operations.backup.software.inventory import PackageInUse
 from runbook.operations.backup.software.parsing import parse_package
 from runbook.operations.backup.software.rebuilding import Rebuild, build_of
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import heredoc, quote
-from runbook.remote.ssh.state_directory import state_path
-from runbook.remote.ssh.streams import CHUNK, read_stream
 from runbook.steps.rpm_header import MAGIC, header_in
 from runbook.store.blobs import writing
 

@@ -17,6 +17,8 @@ from kazoo.exceptions import NoAuthError
 from kazoo.protocol.serialization import GetACL, GetChildren, GetData, Sync
 
 from runbook._util.wording import first, plural
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.diff import before_after
 from runbook.errors import BackupError
 from runbook.events import emit_progress
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded, is_excluded
@@ -32,8 +34,6 @@ from runbook.operations.backup.znodes.tree import (
     require_visible,
     require_writable,
 )
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.diff import before_after
 from runbook.services.common.zookeeper_session import digests_of, session_of
 from runbook.services.marathon.instances.restore_guard import UNFINISHED
 from runbook.site import Site

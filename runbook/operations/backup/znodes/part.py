@@ -19,11 +19,16 @@ from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, No
 from kazoo.security import Permissions
 
 from runbook._util.wording import first, plural, size
+from runbook.engine.checks import CheckOutcome, Precondition, require, wait_for
+from runbook.engine.diff import before_after
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.files import FileText
-from runbook.facts.system import Platform
-from runbook.facts.units import Unit
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.facts.system import Platform
+from runbook.hosts.facts.units import Unit
+from runbook.hosts.presence import Presence, listening
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.znodes.others import KIND, OtherTrees, list_saved, name_entry, read_tree
 from runbook.operations.backup.znodes.scratch_zookeeper import scratch_zookeeper
@@ -36,11 +41,6 @@ from runbook.operations.backup.znodes.tree import (
     parsed,
     require_writable,
 )
-from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
-from runbook.remote.diff import before_after
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.presence import Presence, listening
 from runbook.services.common.daemon.containers import daemon_containers, own_processes
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of

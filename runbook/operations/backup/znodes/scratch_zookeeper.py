@@ -16,14 +16,14 @@ from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook._util.concurrency import poll
+from runbook.engine.hosts import Hosts
 from runbook.errors import ServiceError, StepFailed
-from runbook.facts.processes import ProcessDetails
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.full_disks import DOCKER_ROOT, writing_to
-from runbook.remote.ssh.routed_kazoo import KazooClient
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.streams import serving
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.full_disks import DOCKER_ROOT, writing_to
+from runbook.hosts.ssh.routed_kazoo import KazooClient
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.streams import serving
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT, LOG, digests_of
 from runbook.services.zookeeper import process

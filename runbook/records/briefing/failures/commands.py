@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from runbook.engine.modes import Mode
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
-from runbook.remote.modes import Mode
 
 
 def filled(record: ShownRecord, hint: str) -> str:

@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from runbook.engine.gates.cost import GateCost
 from runbook.errors import MAY_HAVE_CHANGED
 from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
-from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
 
 _TIME = re.compile(r"\d\d:\d\d:\d\d([.,]\d+)?( +\d+ )?")

@@ -8,20 +8,20 @@ from dataclasses import replace
 from functools import partial
 from itertools import takewhile
 
-from runbook import outcomes
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import chapter_name
+from runbook.engine import outcomes
+from runbook.engine.modes import Mode, Status
+from runbook.engine.outcomes import Outcome
 from runbook.errors import HINT, RERUN, RUN_AGAIN
-from runbook.findings import DEAD_HOST_ID, Finding, Severity
-from runbook.outcomes import Outcome
 from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import NO_END, ChapterHistory
 from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
-from runbook.remote.modes import Mode, Status
 from runbook.views.excerpts import SHORT, evidence
+from runbook.views.findings import DEAD_HOST_ID, Finding, Severity
 
 _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 """How older records begin the reason why a chapter died."""

@@ -9,16 +9,16 @@ from contextlib import closing
 from dataclasses import replace
 
 from runbook._util.concurrency import run_concurrently
+from runbook.engine.applying.fetching import host_facts
+from runbook.engine.change import Change
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import EndpointUnreachable, RunbookError
-from runbook.facts import HostFacts
-from runbook.facts.files import PathStatus
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fetching import host_facts
-from runbook.remote.engine.step import Step
-from runbook.remote.modes import Mode
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.login import Login
-from runbook.remote.ssh.session import SshSession
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.login import Login
+from runbook.hosts.ssh.session import SshSession
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.protection import url_file, with_digest
 from runbook.services.common.machines import MachineReport, is_numeric, is_relative

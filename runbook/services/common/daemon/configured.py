@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.probing import plan_alone
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.probing import plan_alone
+from runbook.engine.step import Step
 from runbook.site import Site
 
 

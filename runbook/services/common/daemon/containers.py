@@ -12,18 +12,18 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook.cluster.daemon import BY_HAND
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.contained import STARTS_CONTAINER, contained_processes, may_have_containers
-from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
-from runbook.facts.daemons import DAEMON_PROCESSES, SANDBOX, daemon_processes
-from runbook.facts.docker import UNIT as DOCKER
-from runbook.facts.files import FileText, FileTree, PathStatus, text_of
-from runbook.facts.paths import HostFile
-from runbook.facts.processes import ProcessDetails
-from runbook.facts.units import Unit
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.contained import STARTS_CONTAINER, contained_processes, may_have_containers
+from runbook.hosts.facts.containers import AllContainers, ContainerDetails, InspectedContainer
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, SANDBOX, daemon_processes
+from runbook.hosts.facts.docker import UNIT as DOCKER
+from runbook.hosts.facts.files import FileText, FileTree, PathStatus, text_of
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.facts.units import Unit
 from runbook.site import Role, Site
 
 PROGRAMS: Mapping[Role, str] = {

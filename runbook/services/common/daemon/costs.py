@@ -26,8 +26,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from fnmatch import fnmatchcase
 
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.settings import SECONDS, SettingChange, SettingStates
 from runbook.site.declared import DaemonRole
 

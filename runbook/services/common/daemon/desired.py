@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
+from runbook.hosts.facts import HostFacts
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.flag_source import SETTING_VARIABLES, ConfiguredFlag, FlagSource
 from runbook.services.common.daemon.flags import Flags

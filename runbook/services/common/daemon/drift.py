@@ -6,16 +6,16 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from runbook.facts import HostFacts
-from runbook.facts.daemons import daemon_processes, main_pid
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileTree
-from runbook.facts.options import parse_flags
-from runbook.facts.paths import HostFile
-from runbook.facts.processes import Processes
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.daemons import daemon_processes, main_pid
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileTree
+from runbook.hosts.facts.options import parse_flags
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.processes import Processes
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.foreign import foreign_flags

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from runbook.facts import HostFacts
-from runbook.facts.units import Unit
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.units import Unit
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart

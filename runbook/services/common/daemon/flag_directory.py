@@ -6,13 +6,13 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree, text_of
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, FileTree, text_of
+from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.launch import Launch
 from runbook.steps.files import put_away

@@ -12,11 +12,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree, IsShellScript
-from runbook.facts.options import parse_options
-from runbook.facts.paths import HostFile
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, FileTree, IsShellScript
+from runbook.hosts.facts.options import parse_options
+from runbook.hosts.facts.paths import HostFile
 from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery

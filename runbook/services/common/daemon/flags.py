@@ -16,11 +16,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.files import FileTree, IsShellScript, text_of
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.files import FileTree, IsShellScript, text_of
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.settings import DesiredSettings, SettingStates

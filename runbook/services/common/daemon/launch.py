@@ -13,18 +13,18 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from itertools import dropwhile
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.contained import ContainedProcess, contained_processes
-from runbook.facts.containers import mounted_path
-from runbook.facts.daemons import ProcessSearch
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree
-from runbook.facts.options import parse_options
-from runbook.facts.processes import ProcessDetails, Processes
-from runbook.facts.system import Clock
-from runbook.facts.units import NO_UNIT, ManagerEnvironment, SystemdVersion, Unit
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.contained import ContainedProcess, contained_processes
+from runbook.hosts.facts.containers import mounted_path
+from runbook.hosts.facts.daemons import ProcessSearch
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, FileTree
+from runbook.hosts.facts.options import parse_options
+from runbook.hosts.facts.processes import ProcessDetails, Processes
+from runbook.hosts.facts.system import Clock
+from runbook.hosts.facts.units import NO_UNIT, ManagerEnvironment, SystemdVersion, Unit
 from runbook.services.common.daemon import unit_file
 from runbook.services.common.daemon.hiding import hidden_arguments, hidden_variables, shown
 from runbook.services.common.daemon.named_files import NamedFiles

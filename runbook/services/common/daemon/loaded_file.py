@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from runbook.facts import HostFacts
-from runbook.facts.files import DirectoryEntries, FileText
-from runbook.facts.paths import HostFile
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import DirectoryEntries, FileText
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.site.declared import DaemonRole
 

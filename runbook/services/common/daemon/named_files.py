@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from runbook.facts import HostFacts
-from runbook.facts.files import DirectoryEntries, FileText
-from runbook.facts.paths import HostFile
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import DirectoryEntries, FileText
+from runbook.hosts.facts.paths import HostFile
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.unit_file import included
 

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts, Unknown
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
 from runbook.services.common.daemon.costs import refuse_identity_changes
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit, FlagSource, is_variable

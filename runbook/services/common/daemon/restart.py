@@ -16,8 +16,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook._util.wording import plural
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.costs import DROP, Cost, add_foreign_gate, cost_of
 from runbook.services.common.daemon.flag_source import SETTING_VARIABLES, ZK_FILE, Edit
 from runbook.services.common.daemon.flags import Flags

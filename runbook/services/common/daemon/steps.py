@@ -16,19 +16,19 @@ from dataclasses import dataclass, field, replace
 from typing import Self
 
 from runbook._util.wording import plural
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import PathStatus
-from runbook.facts.packages import InstalledPackage, OwningPackage
-from runbook.facts.paths import HostFile
-from runbook.facts.system import Clock
-from runbook.remote.diff import Differences, unified_diff
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.step import ANYTHING
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.ssh.shell import heredoc, quote
+from runbook.engine.change import Change
+from runbook.engine.diff import Differences, unified_diff
+from runbook.engine.fact_step import FactStep
+from runbook.engine.restartable import DaemonReading
+from runbook.engine.step import ANYTHING
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.packages import InstalledPackage, OwningPackage
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.system import Clock
+from runbook.hosts.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.costs import (
     Cost,
     add_cost_gates,

@@ -32,8 +32,8 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.costs import refuse_identity_changes
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.flags import Flags

@@ -19,8 +19,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from runbook._util.wording import first, plural
+from runbook.engine.hosts import Hosts
 from runbook.errors import ServiceError, StepFailed
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import without_digest

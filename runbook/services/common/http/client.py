@@ -6,11 +6,11 @@ An `Endpoint` is the base URL of one service on one host. In addition to what th
 - named errors with the service, the cause and a hint: `EndpointUnreachable`, `EndpointTimeout`, `ConnectionCut`,
   `NotReady` (503) and `UnexpectedAnswer`, which quotes the answer, be it JSON, text (Mesos) or HTML (Marathon's Jetty);
 - redirects only to the same host and port, unless the caller allows others; credentials are never sent elsewhere;
-- the route of its host, which may be SSH (`runbook.remote.ssh.routes`);
+- the route of its host, which may be SSH (`runbook.hosts.ssh.routes`);
 - one `Accept` header line per media type: registry 2.3 compares whole lines;
 - no credentials in messages and logs, no cookies, and no proxies, `.netrc` or certificates from the environment.
 
-It never retries; checks do, up to their own deadline (`runbook.remote.checks`).
+It never retries; checks do, up to their own deadline (`runbook.engine.checks`).
 """
 
 from __future__ import annotations
@@ -47,10 +47,10 @@ from runbook.errors import (
     TunnelFailed,
     UnexpectedAnswer,
 )
-from runbook.remote import trace
-from runbook.remote.executions import recording
-from runbook.remote.presence import cause_of
-from runbook.remote.ssh.routes import name_hosts
+from runbook.hosts import trace
+from runbook.hosts.executions import recording
+from runbook.hosts.presence import cause_of
+from runbook.hosts.ssh.routes import name_hosts
 from runbook.secrets import mask
 from runbook.services.common.http.routed_pools import RoutedPools, connected_at
 

@@ -13,7 +13,7 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, LocationParseError, NewConnectionError
 
-from runbook.remote.ssh.routes import Opener, pinned
+from runbook.hosts.ssh.routes import Opener, pinned
 
 
 class _PlainConnection(HTTPConnection):

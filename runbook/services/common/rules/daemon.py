@@ -12,26 +12,26 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import ClassVar, TypeVar
 
-from runbook.causes import Area, ClusterReading, KnownCause
-from runbook.causes.rule import Rule
+from runbook.cluster.causes import Area, ClusterReading, KnownCause
+from runbook.cluster.causes.rule import Rule
 from runbook.cluster.daemon import BY_HAND
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.guarding import daemon_support, unchangeable
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts
-from runbook.facts.daemons import DAEMON_PROCESSES, ProcessSearch
-from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD
-from runbook.facts.files import FileText, PathStatus
-from runbook.facts.processes import ProcessDetails, Processes
-from runbook.facts.system import Clock, Platform, SupportLevel
-from runbook.facts.units import Enablement, Unit, UnitState
-from runbook.findings import ApplyCommand, Finding
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.guarding import daemon_support, unchangeable
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, ProcessSearch
+from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD
+from runbook.hosts.facts.files import FileText, PathStatus
+from runbook.hosts.facts.processes import ProcessDetails, Processes
+from runbook.hosts.facts.system import Clock, Platform, SupportLevel
+from runbook.hosts.facts.units import Enablement, Unit, UnitState
 from runbook.secrets import mask
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.rules.guarded import refused_apply, refused_start, without_apply
 from runbook.site import Role, Site
 from runbook.steps.services import Guard
+from runbook.views.findings import ApplyCommand, Finding
 
 ROLLOUT = ApplyCommand("{chapter}", "{host}")
 

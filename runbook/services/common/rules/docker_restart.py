@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
-from runbook.causes import ClusterReading
+from runbook.cluster.causes import ClusterReading
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts
-from runbook.facts.system import Clock
-from runbook.findings import Finding
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.system import Clock
 from runbook.services.common.rules.daemon import DockerOnHost
+from runbook.views.findings import Finding
 
 NEAR = 60.0
 """Seconds around the start of Docker. A daemon that stops kills containers before it; after a crash, the next does."""

@@ -9,14 +9,14 @@ from contextvars import copy_context
 from dataclasses import replace
 from typing import Protocol
 
-from runbook.causes import ClusterReading, question
+from runbook.cluster.causes import ClusterReading, question
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.findings import Finding
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts import HostFacts
 from runbook.secrets import mask
 from runbook.steps.services import Guard
+from runbook.views.findings import Finding
 
 _READS = 3
 """A guard reads several things in turn, so it gets this many times the patience for one."""

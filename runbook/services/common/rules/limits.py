@@ -11,14 +11,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook._util.wording import size
-from runbook.causes import KnownCause
-from runbook.facts import Found
-from runbook.facts.files import FileText, text_of
-from runbook.facts.logs import JournalLines
-from runbook.facts.processes import OpenFiles, ProcessDetails
-from runbook.findings import Finding
+from runbook.cluster.causes import KnownCause
+from runbook.hosts.facts import Found
+from runbook.hosts.facts.files import FileText, text_of
+from runbook.hosts.facts.logs import JournalLines
+from runbook.hosts.facts.processes import OpenFiles, ProcessDetails
 from runbook.services.common.rules.daemon import HostDaemon, daemon_rule
 from runbook.services.common.rules.log_causes import TOO_FEW_FILES, TOO_FEW_THREADS
+from runbook.views.findings import Finding
 
 SUSPENDED = KnownCause(
     "daemon.suspended",

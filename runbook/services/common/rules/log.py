@@ -10,18 +10,18 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from runbook.causes import ClusterReading, Kind, KnownCause, logged
-from runbook.causes.gaps import current_contacts
-from runbook.causes.rule import Rule
+from runbook.cluster.causes import ClusterReading, Kind, KnownCause, logged
+from runbook.cluster.causes.gaps import current_contacts
+from runbook.cluster.causes.rule import Rule
 from runbook.errors import ServiceError
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails, ContainerLog
-from runbook.facts.logs import SYSTEM_LOGS, JournalLines, LogEnd
-from runbook.facts.system import Platform
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, ContainerLog
+from runbook.hosts.facts.logs import SYSTEM_LOGS, JournalLines, LogEnd
+from runbook.hosts.facts.system import Platform
 from runbook.services.common.logs import DELIVERY_CHECK, RAISE_LIMIT, drops_of, journal_drops, output_of
 from runbook.services.common.rules.daemon import D, HostDaemon
 from runbook.services.common.rules.log_causes import LOGGED_BY_ANY
+from runbook.views.findings import Finding, Severity
 
 LINES = 1000
 """The lines that are read. A program that refuses a flag prints several hundred lines of usage."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import Kind, KnownCause
+from runbook.cluster.causes import Kind, KnownCause
 
 _SHOW_UNIT = "systemctl cat {unit}"
 

@@ -9,14 +9,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import first
-from runbook.causes import Kind, KnownCause
-from runbook.facts import HostFacts
-from runbook.facts.firewall import FilterRule, Packet
-from runbook.findings import Finding
+from runbook.cluster.causes import Kind, KnownCause
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.firewall import FilterRule, Packet
 from runbook.services.common.links import Link, address_of, find_blocked
 from runbook.services.common.rules.daemon import HostDaemon, daemon_rule
 from runbook.services.common.rules.ports import is_loopback, own_sockets
 from runbook.site import Role
+from runbook.views.findings import Finding
 
 BLOCKED = KnownCause(
     "daemon.blocked",

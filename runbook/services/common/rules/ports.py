@@ -6,12 +6,12 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.causes import KnownCause
-from runbook.facts.listeners import Listener, ListeningSocket, ListeningSockets, listeners
-from runbook.facts.processes import TASK_ID, Process, Processes
-from runbook.findings import Finding
+from runbook.cluster.causes import KnownCause
+from runbook.hosts.facts.listeners import Listener, ListeningSocket, ListeningSockets, listeners
+from runbook.hosts.facts.processes import TASK_ID, Process, Processes
 from runbook.secrets import mask
 from runbook.services.common.rules.daemon import ROLLOUT, HostDaemon, daemon_rule
+from runbook.views.findings import Finding
 
 PORT_TAKEN = KnownCause(
     "daemon.port-taken",

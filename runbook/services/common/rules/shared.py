@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.causes.rule import ChapterGuard, Rule
+from runbook.cluster.causes.rule import ChapterGuard, Rule
 from runbook.services.common.rules import limits, network, ports, starting
 from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 

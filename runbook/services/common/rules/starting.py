@@ -7,17 +7,17 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.causes import Kind, KnownCause
-from runbook.causes.rule import Rule
-from runbook.facts.files import PathStatus
-from runbook.facts.logs import JournalLines
-from runbook.facts.system import Platform
-from runbook.facts.units import Unit
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Kind, KnownCause
+from runbook.cluster.causes.rule import Rule
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.logs import JournalLines
+from runbook.hosts.facts.system import Platform
+from runbook.hosts.facts.units import Unit
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.common.rules.daemon import ROLLOUT, HostDaemon, daemon_rule
 from runbook.services.common.rules.limits import memory_evidence
 from runbook.services.common.rules.log import errors_among, recent_lines
+from runbook.views.findings import Finding, Severity
 
 STOPPED = KnownCause(
     "daemon.stopped",

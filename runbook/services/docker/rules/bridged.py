@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
-from runbook.facts import Found, HostFacts
-from runbook.facts.containers import ContainerDetails, running_containers
-from runbook.facts.processes import Process
-from runbook.facts.replies import HttpReply
-from runbook.findings import Finding
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, running_containers
+from runbook.hosts.facts.processes import Process
+from runbook.hosts.facts.replies import HttpReply
 from runbook.services.common.links import address_of
 from runbook.services.common.machines import is_relative
 from runbook.services.common.precautions import RESTART_HARM
 from runbook.services.docker.rules.network import read_network_options
 from runbook.site import HostParameters, Site
+from runbook.views.findings import Finding
 
 ISOLATED = KnownCause(
     "docker.containers-isolated",

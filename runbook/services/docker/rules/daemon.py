@@ -6,19 +6,19 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.containers import RunningContainers
-from runbook.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options
-from runbook.facts.files import PathStatus, text_of
-from runbook.facts.processes import Processes
-from runbook.findings import Finding
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options
+from runbook.hosts.facts.files import PathStatus, text_of
+from runbook.hosts.facts.processes import Processes
 from runbook.services.common.precautions import RESTART_HARM
 from runbook.services.common.rules.daemon import DockerOnHost
 from runbook.services.common.rules.limits import SUSPENDED
 from runbook.services.common.rules.log import JUST_STARTED, log_command, log_rule
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker.rules.messages import OF_DAEMON, SETTINGS_INVALID
+from runbook.views.findings import Finding
 
 SOCKET = "/var/run/docker.sock"
 DEFAULT_ROOT = "/var/lib/docker"

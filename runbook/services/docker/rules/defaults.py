@@ -11,14 +11,14 @@ from datetime import datetime
 from typing import Any
 
 from runbook._util.wording import first
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails
-from runbook.facts.docker import SETTINGS, daemon_json
-from runbook.facts.files import FileText
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.docker import SETTINGS, daemon_json
+from runbook.hosts.facts.files import FileText
 from runbook.steps.container_drift import SHM_SIZE
 from runbook.steps.container_host import parse_shm_size, running_details
+from runbook.views.findings import Finding, Severity
 
 NOT_REACHED = KnownCause(
     "docker.setting-not-in-containers",

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import KnownCause
-from runbook.facts.docker import SETTINGS
+from runbook.cluster.causes import KnownCause
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
 
 _DOCKERD = "Docker 1.11.2, daemon/daemon.go"

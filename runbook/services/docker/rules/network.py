@@ -10,17 +10,17 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address
 
 from runbook._util.wording import first
-from runbook.causes import Area, ClusterReading, KnownCause, host_rule
-from runbook.facts import HostFacts
-from runbook.facts.containers import RunningContainers, running_containers
-from runbook.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options, docker_daemon
-from runbook.facts.files import FileText, text_of
-from runbook.facts.firewall import FilterRules, FilterTable, NatRules, Packet
-from runbook.facts.names import Interfaces
-from runbook.facts.routes import read_routes
-from runbook.findings import Finding
+from runbook.cluster.causes import Area, ClusterReading, KnownCause, host_rule
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import RunningContainers, running_containers
+from runbook.hosts.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options, docker_daemon
+from runbook.hosts.facts.files import FileText, text_of
+from runbook.hosts.facts.firewall import FilterRules, FilterTable, NatRules, Packet
+from runbook.hosts.facts.names import Interfaces
+from runbook.hosts.facts.routes import read_routes
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.precautions import RESTART_HARM
+from runbook.views.findings import Finding
 
 _IS_UP = 0x1
 _OUTSIDE = "203.0.113.1"

@@ -7,12 +7,12 @@ from dataclasses import replace
 from itertools import pairwise
 
 from runbook._util.wording import first
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails
-from runbook.facts.firewall import FilterRules, Packet
-from runbook.facts.processes import Processes
-from runbook.findings import Finding
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.firewall import FilterRules, Packet
+from runbook.hosts.facts.processes import Processes
 from runbook.services.common.rules.network import BLOCKED
+from runbook.views.findings import Finding
 
 
 def blocked(host: HostFacts, port: int, container_port: int, packet: Packet | None = None) -> Finding | None:

@@ -12,17 +12,17 @@ from dataclasses import replace
 from datetime import datetime
 
 from runbook._util.wording import plural
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged
-from runbook.causes.rule import CannotTell
-from runbook.facts import HostFacts
-from runbook.facts.containers import AllContainers, InspectedContainer, RunningContainers
-from runbook.facts.docker import UNIT, DockerInfo
-from runbook.facts.logs import JournalLines
-from runbook.facts.system import Clock
-from runbook.facts.units import Unit
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged
+from runbook.cluster.causes.rule import CannotTell
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import AllContainers, InspectedContainer, RunningContainers
+from runbook.hosts.facts.docker import UNIT, DockerInfo
+from runbook.hosts.facts.logs import JournalLines
+from runbook.hosts.facts.system import Clock
+from runbook.hosts.facts.units import Unit
 from runbook.services.docker.rules.messages import OF_STARTS, POOL_FULL
 from runbook.steps.containers import TASK_PREFIX
+from runbook.views.findings import Finding, Severity
 
 MANY = 50
 """Exited containers of Mesos are reported if a host has at least this many."""

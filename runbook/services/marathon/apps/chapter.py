@@ -6,15 +6,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from runbook.chapter import Chapter
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.first_pass import FreshFactsNeeded
+from runbook.engine.modes import NOT_SELECTED, Mode
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import DeploymentFailed, ServiceError
 from runbook.events import Note, emit_note
 from runbook.records.summary import Summary
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.first_pass import FreshFactsNeeded
-from runbook.remote.modes import NOT_SELECTED, Mode
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.run.chapter import Chapter
 from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.own_apps import AppRollout

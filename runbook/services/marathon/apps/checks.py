@@ -7,10 +7,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from runbook._util.wording import plural
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import ServiceError
-from runbook.findings import Findings
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.ssh.routes import route_note
+from runbook.hosts.ssh.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.services.marathon.apps.diagnose import explain_app
@@ -20,6 +19,7 @@ from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
+from runbook.views.findings import Findings
 from runbook.views.frames import pd
 
 PATIENCE = Timeouts(connect=2.0, read=3.0, whole=5.0)

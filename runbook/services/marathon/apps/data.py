@@ -15,8 +15,8 @@ from functools import cached_property
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
-from runbook.remote.checks import Precondition
-from runbook.remote.engine.change import Change
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.marathon.apps.image_volumes import find_image_volumes
 from runbook.services.marathon.apps.next_start import require_image_at_start, require_images

@@ -22,13 +22,13 @@ from typing import Any
 
 from runbook._util.concurrency import poll
 from runbook._util.wording import plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
 from runbook.events import Note, emit_note, emit_progress
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
 from runbook.secrets import mask, names_of_secrets, references
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts

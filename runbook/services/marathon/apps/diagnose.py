@@ -14,9 +14,8 @@ from dataclasses import replace
 from typing import Any
 
 from runbook._util.wording import duration, plural
-from runbook.causes import Kind, KnownCause
+from runbook.cluster.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
-from runbook.findings import Finding, Findings
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.waiting import explain_waiting
@@ -24,6 +23,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.task_failures import BOARD, LOST, explain_failure
+from runbook.views.findings import Finding, Findings
 
 LONG_DELAY = 60
 """Seconds from which a hint tells how to end a launch delay."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from runbook.facts import Found, HostFacts
-from runbook.facts.files import FileText
-from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.ssh.shell import quote
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.mesos.model import TaskRecord
 
 KILLS = state_path("drills", "killed-tasks")

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import LoginRefused, SecretError, ServiceError
-from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App

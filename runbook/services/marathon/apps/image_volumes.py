@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.containers import running_containers
-from runbook.facts.files import DirectoryEntries
-from runbook.facts.processes import TASK_ID
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.containers import running_containers
+from runbook.hosts.facts.files import DirectoryEntries
+from runbook.hosts.facts.processes import TASK_ID
 from runbook.services.common.host_data import ANONYMOUS_NAME, DataVolume, Storage
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.normal_form import docker_of

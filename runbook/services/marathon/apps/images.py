@@ -10,8 +10,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 
+from runbook.engine.change import Change
 from runbook.errors import ServiceError, StepFailed
-from runbook.remote.engine.change import Change
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.data import RESTART_STATEFUL
 from runbook.services.marathon.client import Marathon

@@ -10,13 +10,13 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from runbook._util.wording import first
+from runbook.engine.change import Change
+from runbook.engine.checks import NOT_ANSWERING, CheckOutcome, Precondition
+from runbook.engine.gates.tasks import without_listings
+from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, ServiceError, StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.images import InspectedImage
-from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.tasks import without_listings
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.images import InspectedImage
 from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.apps.capacity import Shortage
 from runbook.services.marathon.apps.fit import slaves_of

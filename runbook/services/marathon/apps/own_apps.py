@@ -11,13 +11,13 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.wording import first, plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition, check
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
-from runbook.remote.checks import CheckOutcome, Precondition, check
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
-from runbook.rollout.resuming.scope import Scope
+from runbook.run.rollout.resuming.scope import Scope
 from runbook.services.marathon.apps.completeness import (
     app_state,
     is_complete,

@@ -22,17 +22,17 @@ import pandas as pd
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.change import Change
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.facts.lines import facts
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts.lines import facts
+from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.drill_kills import note_kill

@@ -11,11 +11,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from runbook.engine.change import Change
 from runbook.errors import RecordError, StepFailed
 from runbook.events import emit
 from runbook.records import journal, record
-from runbook.remote.engine.change import Change
-from runbook.running.run import ChapterRun
+from runbook.run.running.run import ChapterRun
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App
 

@@ -13,12 +13,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from runbook._util.wording import first, plural
-from runbook.causes import Kind, KnownCause
-from runbook.findings import Finding
+from runbook.cluster.causes import Kind, KnownCause
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.flags import duration
 from runbook.services.mesos.model import ClusterState
+from runbook.views.findings import Finding
 
 STRANDED = KnownCause(
     "app.tasks-stranded",

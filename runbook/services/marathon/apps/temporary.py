@@ -12,17 +12,17 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook._util.wording import plural
+from runbook.engine.active_checks import ActiveCheck
+from runbook.engine.change import Change
+from runbook.engine.changing import begin_change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.first_pass import require_fresh_facts
+from runbook.engine.hosts import Hosts
 from runbook.errors import DeploymentFailed
-from runbook.facts import Found, Missing
-from runbook.facts.images import InspectedImage
-from runbook.facts.system import ProgramPath
-from runbook.remote.active_checks import ActiveCheck
-from runbook.remote.changing import begin_change
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.first_pass import require_fresh_facts
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import Found, Missing
+from runbook.hosts.facts.images import InspectedImage
+from runbook.hosts.facts.system import ProgramPath
+from runbook.hosts.ssh.shell import quote
 from runbook.services.marathon.apps.deployments import AbsentApp, follow
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.room import Room

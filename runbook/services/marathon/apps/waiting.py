@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 from runbook._util.wording import first, plural
-from runbook.causes import Kind, KnownCause
-from runbook.findings import Finding
+from runbook.cluster.causes import Kind, KnownCause
 from runbook.services.marathon.apps.capacity import AppPlacement, Shortage, SlaveFit
 from runbook.services.marathon.task_failures import BOARD
+from runbook.views.findings import Finding
 
 _MATCHER = "Marathon, ResourceMatcher.scala"
 

@@ -22,9 +22,8 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook._util.wording import plural
-from runbook.findings import Finding, list_blamed
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.daemon.desired import declared_settings
@@ -48,6 +47,7 @@ from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.views.cells import time_cell, to_cells
+from runbook.views.findings import Finding, list_blamed
 from runbook.views.frames import pd
 from runbook.views.tables import Table
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import Kind, KnownCause
+from runbook.cluster.causes import Kind, KnownCause
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.log_causes import CANNOT_BIND, LOG, LOOPBACK, STATUS, apply
 

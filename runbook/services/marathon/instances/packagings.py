@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from runbook.facts import HostFacts
-from runbook.facts.files import FileTree
-from runbook.facts.paths import HostFile
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import FileTree
+from runbook.hosts.facts.paths import HostFile
 from runbook.services.common.daemon.flag_source import ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery
 from runbook.services.common.daemon.unit_file import split_words

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import PathStatus
-from runbook.facts.units import Unit
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.diff import unified_diff
-from runbook.remote.engine.change import Change
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.diff import unified_diff
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.units import Unit
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.common.zookeeper_session import session_of
 from runbook.site import Site

@@ -14,14 +14,14 @@ import re
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.daemons import DAEMON_PROCESSES, ProcessSearch
-from runbook.facts.files import PathStatus
-from runbook.facts.logs import SYSTEM_LOGS, JournalMatches, MatchingLines
-from runbook.facts.system import Platform
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, ProcessSearch
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.logs import SYSTEM_LOGS, JournalMatches, MatchingLines
+from runbook.hosts.facts.system import Platform
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.common.versions import version_numbers
 from runbook.steps.services import started_at
 

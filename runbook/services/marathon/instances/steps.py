@@ -13,19 +13,19 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
+from runbook.engine.diff import Differences
+from runbook.engine.hosts import Hosts
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import Found, HostFacts
-from runbook.facts.daemons import DAEMON_PROCESSES, replaced_libraries
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import PathStatus
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import Platform
-from runbook.remote.checks import Precondition
-from runbook.remote.diff import Differences
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.results import ApplyResult
+from runbook.hosts.facts import Found, HostFacts
+from runbook.hosts.facts.daemons import DAEMON_PROCESSES, replaced_libraries
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.system import Platform
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings
 from runbook.services.common.daemon.drift import DaemonPaths, ForeignFlags, StrayDaemons

@@ -9,13 +9,12 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from runbook._util.wording import duration, first, plural
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.listeners import listeners
-from runbook.facts.logs import LogEnd
-from runbook.findings import ApplyCommand, Finding, Severity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.listeners import listeners
+from runbook.hosts.facts.logs import LogEnd
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
@@ -38,6 +37,7 @@ from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.questions import slave_hosts
 from runbook.services.mesos.slave.sandbox import output_file
 from runbook.site.app_chapters import own_apps
+from runbook.views.findings import ApplyCommand, Finding, Severity
 
 RECENT = 300.0
 """Seconds for which a failure explains an app whose next launch is not delayed."""

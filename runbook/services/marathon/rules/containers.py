@@ -6,17 +6,17 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails, running_containers
-from runbook.facts.processes import TASK_ID, Process, Processes
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails, running_containers
+from runbook.hosts.facts.processes import TASK_ID, Process, Processes
 from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.services.mesos.slave.tasks import latest_runs
 from runbook.steps.containers import TASK_PREFIX
+from runbook.views.findings import Finding, Severity
 
 SETTLED = 60.0
 """Seconds after the start or the end of a task during which its container may disagree with it."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from runbook.causes import Area, KnownCause
+from runbook.cluster.causes import Area, KnownCause
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import guards_of, rules_of
 from runbook.services.marathon.instances import restore_guard, steps

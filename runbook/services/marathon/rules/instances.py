@@ -6,13 +6,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from runbook._util.wording import plural
-from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, logged
-from runbook.causes.gaps import current_contacts
-from runbook.causes.rule import CannotTell
+from runbook.cluster.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, logged
+from runbook.cluster.causes.gaps import current_contacts
+from runbook.cluster.causes.rule import CannotTell
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts
-from runbook.facts.names import resolved_names
-from runbook.findings import ApplyCommand, Finding, Severity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.names import resolved_names
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.spellings import why_peers_miss
 from runbook.services.common.rules.log import log_rule, recent_lines
@@ -29,6 +28,7 @@ from runbook.services.mesos.questions import leader_state, leading
 from runbook.services.mesos.rules.daemons import MasterOnHost
 from runbook.services.mesos.rules.logs import naming_flag_files
 from runbook.services.mesos.rules.settings import FOREIGN_IP, OTHER_ZNODE, foreign_ip, other_znode, setting, unless_kept
+from runbook.views.findings import ApplyCommand, Finding, Severity
 
 SILENT = KnownCause(
     "marathon.silent",

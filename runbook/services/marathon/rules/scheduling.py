@@ -9,10 +9,9 @@ from datetime import datetime
 from statistics import median
 
 from runbook._util.wording import first, plural
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
-from runbook.causes.thresholds import Thresholds, share_of
-from runbook.facts import HostFacts
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
+from runbook.cluster.causes.thresholds import Thresholds, share_of
+from runbook.hosts.facts import HostFacts
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.completeness import SHORT_LIFE, app_state, has_just_failed
 from runbook.services.marathon.apps.drill_kills import was_ended_by_restart, was_killed_by_drill
@@ -25,6 +24,7 @@ from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.model import FAILED, ClusterState, MesosAmounts, SlaveRecord, TaskRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.services.mesos.resources import readable
+from runbook.views.findings import Finding, Severity
 from runbook.views.headroom import Gauge
 
 UNITS = {"cpus": "CPUs", "mem": "MB of memory", "disk": "MB of disk"}

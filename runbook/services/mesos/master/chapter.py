@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pandas as pd
 
-from runbook.causes import Area
-from runbook.chapter import section
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.results import ApplyResult
+from runbook.cluster.causes import Area
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.results import ApplyResult
+from runbook.run.chapter import section
 from runbook.services.common import logs
 from runbook.services.common.daemon.reverting import name_leftover
 from runbook.services.common.sections import if_available, selected_for

@@ -11,11 +11,11 @@ from IPython.display import display
 from runbook._util.concurrency import poll
 from runbook.cluster.daemon import Comparison
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import RunbookError
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Step
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host

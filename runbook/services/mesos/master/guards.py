@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.hosts import Hosts
+from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ServiceError, StepFailed
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.targets import READ_ONLY_HINT
-from runbook.remote.hosts import Hosts
-from runbook.remote.presence import Presence
+from runbook.hosts.presence import Presence
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.links import check_routes

@@ -10,13 +10,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.files import text_of
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import text_of
+from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon

@@ -5,7 +5,7 @@ Sources: `Master::_recover` in src/master/master.cpp, and docs/weights.md, of 1.
 
 from __future__ import annotations
 
-from runbook.remote.checks import CheckOutcome
+from runbook.engine.checks import CheckOutcome
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.client import Masters
 from runbook.site import Site

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.causes import Area
+from runbook.cluster.causes import Area
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import guards_of, rules_of

@@ -7,11 +7,10 @@ import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from runbook.causes import ClusterReading
-from runbook.causes.rule import Rule
+from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes.rule import Rule
 from runbook.errors import ServiceError
-from runbook.facts import HostFacts
-from runbook.findings import ApplyCommand, Finding
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.rules.daemon import HostDaemon
@@ -23,6 +22,7 @@ from runbook.services.mesos.questions import leading, master_views
 from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mesos.rules.slaves import registrations
 from runbook.site import Site
+from runbook.views.findings import ApplyCommand, Finding
 
 _REFUSED = re.compile(r"(?:unknown flag|Failed to load (?:\S+ )?flag|Unknown option|arguments for option) '([^']+)'")
 

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook._util.wording import plural
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
-from runbook.causes.rule import CannotTell
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
+from runbook.cluster.causes.rule import CannotTell
 from runbook.errors import RunbookError, SecretError
-from runbook.findings import Finding, Severity
 from runbook.services.mesos import election_causes as causes
 from runbook.services.mesos.election import MasterView, judge_masters
 from runbook.services.mesos.log_causes import STATUS
 from runbook.services.mesos.questions import election, leading, master_views
+from runbook.views.findings import Finding, Severity
 
 NO_LEADER = KnownCause(
     "master.no-leader",

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.causes import Area, ClusterReading, KnownCause, host_rule
+from runbook.cluster.causes import Area, ClusterReading, KnownCause, host_rule
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.files import PathStatus
-from runbook.facts.names import Interfaces, resolved_names
-from runbook.findings import ApplyCommand, Finding
-from runbook.remote.checks import CheckOutcome
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.names import Interfaces, resolved_names
 from runbook.services.common.daemon.flag_source import ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.zk_url import DIGEST, ZkUrl
@@ -22,6 +21,7 @@ from runbook.services.mesos.flags import MASTER, SLAVE, containerizers_of, flag_
 from runbook.services.mesos.log_causes import apply
 from runbook.site import Site
 from runbook.site.as_found import flag_entry, found_flags
+from runbook.views.findings import ApplyCommand, Finding
 
 _APPLY = apply("{chapter}")
 

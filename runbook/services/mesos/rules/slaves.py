@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
 from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.mesos.log_causes import LOG, OF_THE_PAST
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.questions import is_down, leader_state, slave_hosts
+from runbook.views.findings import Finding, Severity
 
 MISSING = KnownCause(
     "slave.missing",

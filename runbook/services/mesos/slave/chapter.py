@@ -15,12 +15,12 @@ from dataclasses import replace
 from functools import partial
 
 from runbook._util.interactive import is_batch
-from runbook.causes import Area
-from runbook.chapter import section
+from runbook.cluster.causes import Area
+from runbook.engine.checks import CheckResult
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import RunbookError, StepFailed
-from runbook.remote.checks import CheckResult
-from runbook.remote.engine.step import Step
-from runbook.remote.results import ApplyResult
+from runbook.run.chapter import section
 from runbook.services.common import logs
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import RefusedSettings

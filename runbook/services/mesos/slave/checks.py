@@ -12,9 +12,9 @@ from functools import cached_property
 from typing import Any
 
 from runbook._util.wording import plural
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, ServiceError
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
 from runbook.services.common import logs
 from runbook.services.common.daemon.addresses import ips_of
 from runbook.services.common.machines import without_port

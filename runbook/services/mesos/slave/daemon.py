@@ -14,16 +14,16 @@ from functools import partial
 from runbook._util.wording import plural
 from runbook.cluster.daemon import Comparison
 from runbook.cluster.judged_step import JudgedStep
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.limit import part_of_a_change
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
-from runbook.facts import HostFacts, Unknown
-from runbook.facts.files import PathStatus
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Step
-from runbook.remote.gates.limit import part_of_a_change
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.results import ApplyResult
+from runbook.hosts.facts import HostFacts, Unknown
+from runbook.hosts.facts.files import PathStatus
 from runbook.services.common import logs
 from runbook.services.common.daemon.first_start import (
     has_started_since_boot,

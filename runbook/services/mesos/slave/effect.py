@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 import pandas as pd
 
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.tasks import AffectedTask, TaskListing, app_of
+from runbook.engine.change import Change
+from runbook.engine.gates.tasks import AffectedTask, TaskListing, app_of
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR
 from runbook.services.mesos.log_lines import UNIFIED_CGROUP

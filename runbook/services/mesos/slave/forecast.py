@@ -17,16 +17,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from runbook._util.concurrency import poll, run_concurrently
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.probing import plan_alone
 from runbook.errors import RunbookError, StepFailed
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.files import PathStatus
-from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
-from runbook.facts.units import NO_UNIT, Unit, UnitState
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.probing import plan_alone
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
+from runbook.hosts.facts.units import NO_UNIT, Unit, UnitState
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags

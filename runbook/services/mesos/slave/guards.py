@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.hosts import Hosts
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.daemon.costs import INTERRUPT
 from runbook.services.mesos.configuration import HostSettings, settings_in_place

@@ -19,9 +19,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from runbook.facts import HostFacts
-from runbook.facts.disks import Disk
-from runbook.facts.system import Capacity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.disks import Disk
+from runbook.hosts.facts.system import Capacity
 from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
 from runbook.site.resources import (

@@ -21,11 +21,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from runbook._util.wording import first, plural
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.diff import before_after
+from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.model import SlaveRecord

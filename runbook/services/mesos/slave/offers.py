@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 import pandas as pd
 
 from runbook._util.wording import first
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.client import State

@@ -17,13 +17,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.engine.change import Change
+from runbook.engine.fact_step import FactStep
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import text_of
-from runbook.facts.packages import InstalledPackage, PackageFiles
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import text_of
+from runbook.hosts.facts.packages import InstalledPackage, PackageFiles
 from runbook.services.mesos.flags import SLAVE
 from runbook.site.schema import MesosParameters
 from runbook.steps.installing import from_packages

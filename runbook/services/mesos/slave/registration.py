@@ -17,12 +17,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of
-from runbook.facts.logs import JournalLines
-from runbook.facts.system import BOOT_ID
-from runbook.facts.units import NO_UNIT, Unit
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of
+from runbook.hosts.facts.logs import JournalLines
+from runbook.hosts.facts.system import BOOT_ID
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.common.logs import output_of

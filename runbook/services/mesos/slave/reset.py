@@ -7,18 +7,18 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from runbook._util.wording import plural
+from runbook.engine.change import Change
+from runbook.engine.checks import Precondition
+from runbook.engine.fact_step import FactStep
+from runbook.engine.gates.tasks import TaskListing
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.docker import LEAVE_STOPPED
-from runbook.facts.fact import AnyFact
-from runbook.facts.files import LinkStatus
-from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.checks import Precondition
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.gates.tasks import TaskListing
-from runbook.remote.ssh.shell import quote
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import LEAVE_STOPPED
+from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import LinkStatus
+from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.hosts.ssh.shell import quote
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import glob
 
-from runbook.facts import HostFacts
-from runbook.facts.files import matching_files
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import matching_files
 from runbook.services.mesos.flags import SLAVE, directories
 from runbook.site import Site
 

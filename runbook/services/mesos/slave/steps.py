@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.common.daemon.costs import INTERRUPT
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.drift import OwnUnit

@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
-from runbook.causes.rule import CannotTell
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
+from runbook.cluster.causes.rule import CannotTell
 from runbook.errors import LoginRefused, NotReady, SecretError, ServiceError, TunnelFailed
-from runbook.facts import HostFacts
-from runbook.facts.system import Uname
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.system import Uname
 from runbook.services.docker.rules import bridged
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.host_cache import STOP_COUNTING, has_tcp_check
@@ -27,6 +26,7 @@ from runbook.services.mysql.rules.clients import (
 )
 from runbook.services.mysql.rules.server import deployed, finding
 from runbook.services.mysql.steps import data_host
+from runbook.views.findings import Finding, Severity
 
 HOST_REFUSED = KnownCause(
     "mysql.host-refused",

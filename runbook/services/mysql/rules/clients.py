@@ -15,9 +15,9 @@ from typing import NamedTuple
 from pymysql.constants import ER
 
 from runbook._util.wording import first, plural
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
-from runbook.causes.gaps import Obstacle, note
-from runbook.causes.rule import CannotTell
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.cluster.causes.gaps import Obstacle, note
+from runbook.cluster.causes.rule import CannotTell
 from runbook.errors import (
     BecomeFailed,
     ConnectionCut,
@@ -29,12 +29,11 @@ from runbook.errors import (
     ServiceError,
     StatementRefused,
 )
-from runbook.facts import Found, Unknown
-from runbook.facts.containers import AllContainers
-from runbook.facts.system import Uname
-from runbook.findings import Finding, Severity
-from runbook.remote.presence import failed_tunnel
-from runbook.remote.ssh.vantage import open_from
+from runbook.hosts.facts import Found, Unknown
+from runbook.hosts.facts.containers import AllContainers
+from runbook.hosts.facts.system import Uname
+from runbook.hosts.presence import failed_tunnel
+from runbook.hosts.ssh.vantage import open_from
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.docker.rules.published import blocked, suspended
 from runbook.services.marathon.normal_form import app_id
@@ -46,6 +45,7 @@ from runbook.services.mysql.rules.server import containers, deployed, finding
 from runbook.services.mysql.steps import data_host
 from runbook.site.mysql_additions import SECRETS
 from runbook.site.mysql_definition import ROOT_PASSWORD, is_on_host_network, server_mapping
+from runbook.views.findings import Finding, Severity
 
 LONG = 10
 """Seconds after which a lock counts as held, and a client as waiting for it."""

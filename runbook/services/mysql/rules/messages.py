@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import Kind, KnownCause
-from runbook.findings import ApplyCommand
+from runbook.cluster.causes import Kind, KnownCause
+from runbook.views.findings import ApplyCommand
 
 _IMAGE = "docker-entrypoint.sh of the images"
 _SERVER = "messages of mysqld 5.7.20"

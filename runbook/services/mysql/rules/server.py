@@ -10,13 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, logged
-from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer
-from runbook.facts.files import DirectoryEntries, PathStatus
-from runbook.facts.paths import HostFile
-from runbook.facts.processes import Process, Processes
-from runbook.facts.system import Clock
-from runbook.findings import Finding
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, logged
+from runbook.hosts.facts.containers import AllContainers, ContainerLog, InspectedContainer
+from runbook.hosts.facts.files import DirectoryEntries, PathStatus
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.processes import Process, Processes
+from runbook.hosts.facts.system import Clock
 from runbook.secrets import mask
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.docker.rules.messages import OF_IMAGES
@@ -28,6 +27,7 @@ from runbook.services.mysql.rules.messages import DATA_IN_USE, KNOWN, LOG, TOO_L
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 from runbook.site.mysql_definition import DATA
+from runbook.views.findings import Finding
 
 LINES = 60
 """Number of lines to read from the end of a container's log, to find out why it exited."""

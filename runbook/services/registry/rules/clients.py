@@ -9,14 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
-from runbook.facts import HostFacts
-from runbook.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_json, docker_daemon
-from runbook.facts.files import FileDigest, FileText
-from runbook.facts.firewall import Packet
-from runbook.facts.replies import HttpReply
-from runbook.facts.units import Unit
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_json, docker_daemon
+from runbook.hosts.facts.files import FileDigest, FileText
+from runbook.hosts.facts.firewall import Packet
+from runbook.hosts.facts.replies import HttpReply
+from runbook.hosts.facts.units import Unit
 from runbook.services.common.links import address_of
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.common.versions import version_numbers
@@ -28,6 +27,7 @@ from runbook.services.registry.rules.server import APPLY, failure
 from runbook.services.registry.trust import CERTIFICATES, FLAG, KEY, Trust, insecure_flags, judge, trusts
 from runbook.site import Site
 from runbook.site.as_found import TRUST, found_on
+from runbook.views.findings import Finding, Severity
 
 UNTRUSTED = KnownCause(
     "docker.registry-untrusted",

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
-from runbook.causes.rule import CannotTell
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.cluster.causes.rule import CannotTell
 from runbook.services.marathon.apps.next_start import find_unserved, needs_registry
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.registry.rules.server import failure
+from runbook.views.findings import Finding, Severity
 
 GONE = KnownCause(
     "app.image-gone",

@@ -9,14 +9,13 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from runbook.causes import Kind, KnownCause, logged
+from runbook.cluster.causes import Kind, KnownCause, logged
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, ServiceError
-from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
-from runbook.facts.processes import Processes
-from runbook.facts.replies import HttpReply
-from runbook.facts.system import Clock
-from runbook.findings import ApplyCommand, Finding
+from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
+from runbook.hosts.facts.processes import Processes
+from runbook.hosts.facts.replies import HttpReply
+from runbook.hosts.facts.system import Clock
 from runbook.secrets import mask
 from runbook.services.common.rules.limits import SUSPENDED
 from runbook.services.common.rules.network import BLOCKED
@@ -26,6 +25,7 @@ from runbook.services.registry.container import LOG_LINES, ContainerReport
 from runbook.site import HostParameters
 from runbook.steps.container_host import named_container, publishers
 from runbook.steps.containers import Published, way_out
+from runbook.views.findings import ApplyCommand, Finding
 
 RECENT = 900
 """Seconds for which an error in the log of a running container counts."""

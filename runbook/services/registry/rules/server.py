@@ -9,17 +9,17 @@ import re
 from collections.abc import Iterator
 
 from runbook._util.wording import first
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
 from runbook.errors import ServiceError, StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails
-from runbook.facts.files import PathStatus
-from runbook.findings import ApplyCommand, Finding, Severity
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.files import PathStatus
 from runbook.services.registry import storage
 from runbook.services.registry.location import RegistrySettings
 from runbook.services.registry.questions import is_read_only
 from runbook.services.registry.rules.served import CAUSES, ServedPort, log_since_start
 from runbook.site import Site
+from runbook.views.findings import ApplyCommand, Finding, Severity
 
 APPLY = ApplyCommand(7, "{host}")
 _SOURCE = "distribution 2.8.2, registry/registry.go and registry/handlers/app.go"

@@ -7,14 +7,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from runbook._util.concurrency import run_concurrently
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
-from runbook.causes.gaps import note
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
+from runbook.cluster.causes.gaps import note
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import ServiceError
-from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails
-from runbook.facts.replies import HttpReply
-from runbook.findings import Finding
-from runbook.remote.checks import CheckOutcome
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.replies import HttpReply
 from runbook.secrets import Secret
 from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.docker.rules.published import blocked
@@ -25,6 +24,7 @@ from runbook.services.registry_web.checks import compare
 from runbook.services.registry_web.client import PAGES, TIMEOUTS, read_listing, web_ui
 from runbook.services.registry_web.steps import DEFAULT, generation_of, queried_address, registry_address, variables
 from runbook.site import HostParameters, Site
+from runbook.views.findings import Finding
 
 _JAVA = "OpenJDK's messages; the image runs Tomcat"
 _LOG = "docker logs --tail 50 {container}"

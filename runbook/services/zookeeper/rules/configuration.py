@@ -6,15 +6,15 @@ import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 
-from runbook.causes import KnownCause
+from runbook.cluster.causes import KnownCause
 from runbook.errors import RunbookError
-from runbook.facts.system import Platform, loopback_names
-from runbook.findings import Finding
+from runbook.hosts.facts.system import Platform, loopback_names
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.zookeeper.config import BOM, ZooCfg, member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, is_directory
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
 from runbook.services.zookeeper.rules.log_causes import MYID_MISSING, SOURCE
+from runbook.views.findings import Finding
 
 _WRITE = "apply chapter 1 to rewrite the file; it restarts the member only while the others keep a quorum"
 _OR_CORRECT = f"correct the parameters, or {_WRITE}"

@@ -8,17 +8,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import cached_property
 
-from runbook.causes import Area, ClusterReading, KnownCause
-from runbook.causes.rule import Rule
+from runbook.cluster.causes import Area, ClusterReading, KnownCause
+from runbook.cluster.causes.rule import Rule
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.files import PathStatus
-from runbook.facts.processes import CommandLines, Process, ProcessDetails, Processes
-from runbook.facts.system import Platform
-from runbook.facts.units import Unit
-from runbook.facts.users import reader_name
-from runbook.findings import Finding, Severity
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.processes import CommandLines, Process, ProcessDetails, Processes
+from runbook.hosts.facts.system import Platform
+from runbook.hosts.facts.units import Unit
+from runbook.hosts.facts.users import reader_name
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.log import recent_lines
 from runbook.services.zookeeper.config import myid_path, pid_file, zoo_cfg_path
@@ -27,6 +26,7 @@ from runbook.services.zookeeper.member import HostMember, boot_starters, unit_of
 from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.report import MemberReport, warnings_among
 from runbook.steps.services import Guard
+from runbook.views.findings import Finding, Severity
 
 _UNITS = ("zookeeper", "zookeeper-server")
 _UPSTART_JOB = PathStatus("/etc/init/zookeeper.conf")

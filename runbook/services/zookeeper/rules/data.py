@@ -8,12 +8,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import first
-from runbook.causes import Kind, KnownCause
-from runbook.facts.files import PathStatus
-from runbook.facts.paths import HostFile
-from runbook.facts.system import Clock
-from runbook.facts.users import DeniedPaths, reader_name
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Kind, KnownCause
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.paths import HostFile
+from runbook.hosts.facts.system import Clock
+from runbook.hosts.facts.users import DeniedPaths, reader_name
 from runbook.services.common.rules.log_causes import CANNOT_WRITE
 from runbook.services.zookeeper.lost_data import DataFileNames
 from runbook.services.zookeeper.member import is_directory
@@ -21,6 +20,7 @@ from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.report import MemberReport
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
 from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY
+from runbook.views.findings import Finding, Severity
 
 _NO_SNAPSHOT = "No snapshot found, but there are log entries"
 _IN_A_RECORD = re.compile(r"CRC check failed|Unreasonable length")

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook._util.wording import plural, size
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
-from runbook.causes.thresholds import share_of
-from runbook.facts import HostFacts
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
+from runbook.cluster.causes.thresholds import share_of
+from runbook.hosts.facts import HostFacts
 from runbook.services.marathon.instances.checks import StoredState
 from runbook.services.zookeeper.questions import ensemble, member_loads
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.services.zookeeper.rules.log_causes import TOO_MANY_CONNECTIONS
+from runbook.views.findings import Finding, Severity
 from runbook.views.headroom import Gauge
 
 _DEFAULT_CONNECTIONS = "60"

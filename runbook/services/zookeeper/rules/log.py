@@ -6,11 +6,10 @@ import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from runbook.causes import Area, ClusterReading, KnownCause, host_rule, logged
-from runbook.causes.gaps import current_contacts
+from runbook.cluster.causes import Area, ClusterReading, KnownCause, host_rule, logged
+from runbook.cluster.causes.gaps import current_contacts
 from runbook.errors import RunbookError
-from runbook.facts import HostFacts
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.rules import limits, ports
 from runbook.services.common.rules.log import FAILED, KEEPS_ENDING, ending, log_command
 from runbook.services.zookeeper.rules import configuration, data, process
@@ -22,6 +21,7 @@ from runbook.services.zookeeper.rules.log_causes import (
     SNAPSHOTS_AMONG_TXNS,
     TXNS_AMONG_SNAPSHOTS,
 )
+from runbook.views.findings import Finding, Severity
 
 _FROM_THE_LEADER = ("zookeeper.log-not-truncated", "zookeeper.files-disagree")
 """The causes that a copy of the leader's data repairs."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from runbook.causes import KnownCause
+from runbook.cluster.causes import KnownCause
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.common.rules.log_causes import (

@@ -5,17 +5,17 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
-from runbook.causes import Kind, KnownCause
-from runbook.facts.files import text_of
-from runbook.facts.listeners import shortened
-from runbook.facts.processes import Process, Processes
-from runbook.facts.system import ProgramPath
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Kind, KnownCause
+from runbook.hosts.facts.files import text_of
+from runbook.hosts.facts.listeners import shortened
+from runbook.hosts.facts.processes import Process, Processes
+from runbook.hosts.facts.system import ProgramPath
 from runbook.services.common.rules.log_causes import NO_JAVA
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import config_of, has_java, is_server
 from runbook.services.zookeeper.report import moved
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
+from runbook.views.findings import Finding, Severity
 
 _SOURCE = "zkServer.sh and zkEnv.sh of 3.4.6"
 

@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import plural
-from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
-from runbook.causes.rule import CannotTell
-from runbook.facts import HostFacts
-from runbook.findings import ApplyCommand, Finding
+from runbook.cluster.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
+from runbook.cluster.causes.rule import CannotTell
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.rules import network
 from runbook.services.zookeeper.checks import DIVERGED_HINT, Ensemble, EnsembleMember
 from runbook.services.zookeeper.questions import divergence, ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
+from runbook.views.findings import ApplyCommand, Finding
 
 _SOURCE = "ZooKeeper's Administrator's Guide of 3.4.6, Clustered Setup"
 _VERIFY = "runbook verify SITE --chapters 1"

@@ -17,18 +17,18 @@ import yaml
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from runbook.causes import ClusterReading, reading
-from runbook.causes.diagnosis import check_everything
+from runbook.cluster.causes import ClusterReading, reading
+from runbook.cluster.causes.diagnosis import check_everything
+from runbook.engine.applying import fetching
+from runbook.engine.applying.fetching import fetch
 from runbook.errors import ServiceError
-from runbook.facts.fact import Fetched, Unknown
-from runbook.facts.host import FactBatch
-from runbook.remote.engine import fetching
-from runbook.remote.engine.fetching import fetch
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.session import SshSession
+from runbook.hosts.facts.fact import Fetched, Unknown
+from runbook.hosts.facts.host import FactBatch
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.session import SshSession
+from runbook.overview.status import ClusterStatus
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mysql.client import MySqlSession
-from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
 from tests.support.recorded.cluster.recording import ClusterRecording, Port, ScriptRun, Znode, request_line
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from runbook.facts.fact import Fetched
+from runbook.hosts.facts.fact import Fetched
 
 
 class ScriptRun(msgspec.Struct):

@@ -20,20 +20,20 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import ZnodeStat
 from urllib3.connection import HTTPConnection
 
-from runbook.causes import reading
+from runbook.cluster.causes import reading
+from runbook.engine.hosts import Hosts
+from runbook.engine.undo import host_note
 from runbook.errors import StepFailed, TunnelFailed
-from runbook.facts.fact import Fetched, Missing, Unknown
-from runbook.facts.host import FactBatch, HostFacts
-from runbook.facts.replies import HttpReply
-from runbook.remote.engine import host_note
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh import routes
-from runbook.remote.ssh.session import SshSession
+from runbook.hosts.facts.fact import Fetched, Missing, Unknown
+from runbook.hosts.facts.host import FactBatch, HostFacts
+from runbook.hosts.facts.replies import HttpReply
+from runbook.hosts.ssh import routes
+from runbook.hosts.ssh.session import SshSession
 from runbook.services.common import zookeeper_session
 from runbook.services.mysql.client import MySqlServer, MySqlSession
 from runbook.services.mysql.host_cache import VARIABLES
 from runbook.services.mysql.rules.clients import _TRANSACTIONS
-from runbook.services.overview.rules import clocks
+from runbook.services.platform.rules import clocks
 from runbook.site import Site
 from tests.support.recorded.cluster.recording import ClusterRecording, Port, Znode, request_line
 

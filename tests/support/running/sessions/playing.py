@@ -17,7 +17,7 @@ MODULE = '''
 import os
 from dataclasses import replace
 from runbook import Chapter, Command, File, section
-from runbook.remote.ssh import state_directory
+from runbook.hosts.ssh import state_directory
 from runbook.steps import CommandService
 
 state_directory.STATE_DIR = "state"

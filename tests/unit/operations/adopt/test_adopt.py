@@ -12,10 +12,11 @@ import pytest
 from click.testing import CliRunner, Result
 
 from runbook.cli import main
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.files import RealPath
-from runbook.facts.packages import PackageVersion, RpmFile
-from runbook.findings import Finding
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import ApplyResult, StepResult
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.files import RealPath
+from runbook.hosts.facts.packages import PackageVersion, RpmFile
 from runbook.operations.adopt.adoption import _report_unread_parts, accepted
 from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
 from runbook.operations.adopt.differences import findings_of
@@ -26,13 +27,12 @@ from runbook.operations.adopt.mistakes import mistakes
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import HostSurvey, zookeeper_url
 from runbook.operations.adopt.workload import MarathonWorkload
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult, StepResult
+from runbook.overview.comparison import compared_sections
 from runbook.secrets import references
 from runbook.services.marathon.definitions import differences
-from runbook.services.overview.comparison import compared_sections
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.adopted_hosts import PRELIMINARY, Edit, apps, discovery, replacing
 from tests.support.models.containers import without_docker
@@ -258,7 +258,7 @@ def test_the_container_of_a_registry_with_tls_is_compared() -> None:
 
 def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.MonkeyPatch) -> None:
     site, hosts, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(), Mock(), Mock()
-    monkeypatch.setattr("runbook.services.overview.comparison.running_members", lambda *_: {"node1": member})
+    monkeypatch.setattr("runbook.overview.comparison.running_members", lambda *_: {"node1": member})
     monkeypatch.setattr("runbook.services.zookeeper.steps.service", service)
     next(call for section, call in _calls(site, hosts, {}) if section == "1.2")()
     hosts.having().apply.call_args.args[0](site.hosts[0])

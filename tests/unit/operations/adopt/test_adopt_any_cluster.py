@@ -19,15 +19,14 @@ from kazoo.exceptions import NoNodeError
 
 from runbook.cli import main
 from runbook.errors import EndpointUnreachable, HostUnreachable, NotReady
-from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.files import FileDigest, FileText
-from runbook.facts.names import Interfaces
-from runbook.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles
-from runbook.facts.processes import Process
-from runbook.facts.system import HelpText, HostPlatform, Platform, SupportLevel, SystemName, Uname
-from runbook.facts.units import Unit
-from runbook.findings import Severity
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.files import FileDigest, FileText
+from runbook.hosts.facts.names import Interfaces
+from runbook.hosts.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles
+from runbook.hosts.facts.processes import Process
+from runbook.hosts.facts.system import HelpText, HostPlatform, Platform, SupportLevel, SystemName, Uname
+from runbook.hosts.facts.units import Unit
 from runbook.operations.adopt import Access, Adoption, FoundService, adopt, adoption, listing, reports
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import daemon_steps
@@ -39,6 +38,7 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import Site
+from runbook.views.findings import Severity
 from tests.support.editor import complaints_by_own_schema
 from tests.support.models.adopted_hosts import apps, model_of
 from tests.support.models.daemons import LATER, PIDS

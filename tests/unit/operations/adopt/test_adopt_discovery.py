@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from runbook.facts.system import HelpText
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts.system import HelpText
 from runbook.operations.adopt import discovery
 from runbook.operations.adopt.draft import Draft
 from runbook.operations.adopt.listing import ClusterLists, ListedDaemon
@@ -16,7 +17,6 @@ from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
-from runbook.remote.hosts import Hosts
 from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import Site

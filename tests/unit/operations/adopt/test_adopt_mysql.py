@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from runbook.errors import ParameterError
-from runbook.findings import Severity
 from runbook.operations.adopt import writing
 from runbook.operations.adopt.apps import adopted
 from runbook.services.marathon.definitions import App, body_of, differences, update_of
@@ -21,6 +20,7 @@ from runbook.services.mysql.durability import why_untestable
 from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
 from runbook.site.mysql_definition import DATA
+from runbook.views.findings import Severity
 from tests.support.samples.marathon_answers import in_11, in_15, task
 
 Adopt = Callable[..., Site]

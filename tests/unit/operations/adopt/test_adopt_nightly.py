@@ -13,15 +13,15 @@ from click.testing import CliRunner, Result
 
 from runbook.cli import main
 from runbook.errors import RunbookError
-from runbook.facts.system import SystemName, Uname
+from runbook.hosts.facts.system import SystemName, Uname
 from runbook.operations.adopt import adoption
 from runbook.operations.backup.apps.part import ENTRY
+from runbook.run.workspace import private
 from runbook.secrets import reveal
 from runbook.services.marathon.definitions import body_of, differences
 from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
 from runbook.store import Recipients, Store
-from runbook.workspace import private
 from tests.support import guide
 from tests.unit.operations.adopt import test_adopt_any_cluster
 from tests.unit.operations.adopt.test_adopt_any_cluster import IPS, Cluster

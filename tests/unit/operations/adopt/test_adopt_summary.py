@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-from runbook.facts.system import DaemonSupport, SupportLevel
-from runbook.findings import Finding, Severity
+from runbook.hosts.facts.system import DaemonSupport, SupportLevel
 from runbook.operations.adopt.inventory import FoundService, ServiceInventory
 from runbook.operations.adopt.summary import comment, summary
+from runbook.views.findings import Finding, Severity
 from runbook.views.lines import Line, plain
 
 STORED = Path(__file__).parents[3] / "payloads" / "adoptions"

@@ -16,14 +16,13 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Status
 from runbook.errors import ApplyFailed, EndpointUnreachable, ParameterError
-from runbook.findings import Finding, Severity
 from runbook.operations.adopt import adoption
 from runbook.operations.adopt.discovery import Access, Discovery, members
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import HostSurvey
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Status
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http.client import Endpoint
 from runbook.services.docker.chapter import DockerHosts
@@ -34,6 +33,7 @@ from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.steps import settings
 from runbook.site import Site
+from runbook.views.findings import Finding, Severity
 from tests.support.models.adopted_hosts import PRELIMINARY
 from tests.support.models.daemons import LATER, start, write_unit
 from tests.support.models.drawn_clusters import DrawnCluster

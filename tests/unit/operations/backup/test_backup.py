@@ -16,9 +16,13 @@ import pandas as pd
 import pytest
 from click.testing import CliRunner, Result
 
-from runbook import events, settings
-from runbook.causes.thresholds import Thresholds
+from runbook import events
 from runbook.cli import main
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.engine.checks import CheckOutcome, Precondition
+from runbook.engine.gates.request import GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import (
     BackupError,
     ChapterFailed,
@@ -30,7 +34,7 @@ from runbook.errors import (
     StepFailed,
     StoreFull,
 )
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.operations.backup import arguments, restoring, saving
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.parameters import ParameterFiles
@@ -42,15 +46,11 @@ from runbook.operations.cluster_check import backups
 from runbook.records import journal, record
 from runbook.records.history import History
 from runbook.records.section_history import SectionHistory
-from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.rollout.approvals.approving import Approving
-from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
-from runbook.rollout.request import RolloutRequest
-from runbook.rollout.supervision import Supervisor, Terms
-from runbook.site import Site
+from runbook.run.rollout.approvals.approving import Approving
+from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.rollout.request import RolloutRequest
+from runbook.run.rollout.supervision import Supervisor, Terms
+from runbook.site import Site, settings
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.blobs import writing
@@ -1254,7 +1254,7 @@ def test_short_commands_run_the_operations(
         raise SystemExit(0)
 
     started: dict[str, Any] = {}
-    monkeypatch.setattr("runbook.rollout.start.start", start)
+    monkeypatch.setattr("runbook.run.rollout.start.start", start)
     back_up()
     result = command(*words.split(), "--notebooks", NOTEBOOKS)
     assert (result.exit_code, started.get("mode")) == (0, mode), result.output

@@ -11,13 +11,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import AppInvalid, BackupError, EndpointUnreachable, NoLeader
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.apps.part import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry import Registry

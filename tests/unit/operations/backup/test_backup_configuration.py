@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.undo import host_note
 from runbook.errors import BackupError
 from runbook.operations.backup import configuration, links
 from runbook.operations.backup.addresses import ENTRY
@@ -18,8 +20,6 @@ from runbook.operations.backup.archives import checked
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.start_files import StartFiles, start_files
-from runbook.remote.engine import host_note
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.registry.location import RegistrySettings
 from runbook.store import Backup, Recipients, Store
@@ -393,7 +393,7 @@ def test_host_that_cannot_be_read_is_lacking(
 def test_dead_host_fails_alone(
     part: ConfigurationPart, etc: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.ssh.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
+    monkeypatch.setattr("runbook.hosts.ssh.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
     (tmp_path / "pair").mkdir()
     with running(tmp_path / "pair", 2) as pair, pair.hosts() as hosts:
         site = hosts.site.model_copy(update={"zookeeper": part.site.zookeeper})

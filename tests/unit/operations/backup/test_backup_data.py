@@ -25,7 +25,7 @@ from unittest.mock import patch
 import pytest
 
 from runbook.errors import BackupError, CheckFailed, HostUnreachable, NotReady, StepFailed
-from runbook.facts import disks
+from runbook.hosts.facts import disks
 from runbook.operations.backup.arguments import build_item_filters
 from runbook.operations.backup.data import part as data_part
 from runbook.operations.backup.data.beside import DataBeside
@@ -834,7 +834,7 @@ def test_target_that_cannot_be_read_is_moved_aside(
 def test_dead_host_is_refused_by_the_plan(
     part: DataPart, second: Path, backup: Backup, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.ssh.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
+    monkeypatch.setattr("runbook.hosts.ssh.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
     fleet["node2"].stop()
     with pytest.raises(HostUnreachable, match="restore the rest: --data /wiki, then --without data"):
         part.plan(backup)

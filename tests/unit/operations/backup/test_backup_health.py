@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from runbook.causes.thresholds import Thresholds
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError
 from runbook.operations.backup.database.part import DatabasePart
 from runbook.operations.cluster_check import backups
-from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.store import Recipients, Store
 from runbook.store.attempts import ItemChange, RestoreAttempt

@@ -20,7 +20,12 @@ from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome, require
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, CheckFailed, DriftFound, ServiceError, StepFailed
+from runbook.hosts.presence import Presence
+from runbook.hosts.ssh import routed_kazoo
 from runbook.operations.backup import restoring
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.part import Difference, RestorePlan
@@ -32,11 +37,6 @@ from runbook.operations.backup.znodes.others import read_tree
 from runbook.operations.backup.znodes.part import MarathonZnodes
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.backup.znodes.tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
-from runbook.remote.checks import CheckOutcome, require
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
-from runbook.remote.presence import Presence
-from runbook.remote.ssh import routed_kazoo
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.chapter import MarathonChapter

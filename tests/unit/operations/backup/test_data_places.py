@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Unknown
-from runbook.facts.docker import DockerInfo
-from runbook.facts.users import HomeDirectory
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.users import HomeDirectory
 from runbook.operations.backup.data.places import HostPlaces
 from runbook.site import Site
 from tests.support.doubles.marathon import parameters

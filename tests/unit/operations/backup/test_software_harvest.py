@@ -17,10 +17,11 @@ import pytest
 from click.testing import CliRunner, Result
 
 from runbook.cli import main
+from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, HostUnreachable, RunbookError
-from runbook.facts import Unknown
-from runbook.facts.packages import PackageBuild, Providers
-from runbook.facts.system import ProgramPath
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.packages import PackageBuild, Providers
+from runbook.hosts.facts.system import ProgramPath
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import save_installed, save_zookeeper, zookeeper_file
@@ -30,7 +31,6 @@ from runbook.operations.backup.software.installed import InstalledFiles
 from runbook.operations.backup.software.inventory import HostSoftware, UsedImage
 from runbook.operations.backup.software.part import ClusterSoftware, SoftwarePart
 from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
-from runbook.remote.hosts import Hosts
 from runbook.site import HostParameters, zookeeper_archive
 from runbook.site.software import Software
 from runbook.steps.rpm_header import MAGIC, RpmHeader, Tag, header_in

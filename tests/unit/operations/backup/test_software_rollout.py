@@ -9,26 +9,26 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Output
+from runbook.engine.step import Step
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts.containers import RunningContainers
-from runbook.facts.packages import ProvidedVersions
-from runbook.facts.system import ProgramPath
-from runbook.facts.yum import Offer, OfferedPackage
-from runbook.findings import Finding, Severity
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.hosts import Output
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.packages import ProvidedVersions
+from runbook.hosts.facts.system import ProgramPath
+from runbook.hosts.facts.yum import Offer, OfferedPackage
+from runbook.overview.checks import _check_software
+from runbook.overview.host_report import HostReport
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import steps as mesos
-from runbook.services.overview.checks import _check_software
-from runbook.services.overview.host_report import HostReport
 from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
 from runbook.site import Site
 from runbook.steps import saved
 from runbook.steps.yum import install_exactly
+from runbook.views.findings import Finding, Severity
 from tests.support.hosts.local import LocalHost
 from tests.support.models.docker import with_image
 from tests.support.models.host import ModelHost

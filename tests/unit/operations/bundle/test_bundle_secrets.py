@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import BackupError
-from runbook.facts.packages import ChangedFile
+from runbook.hosts.facts.packages import ChangedFile
 from runbook.operations.backup.software.packages import OMITTED, PackageState
 from runbook.operations.backup.software.rebuilding import Rebuild
 from runbook.operations.bundle.making import make

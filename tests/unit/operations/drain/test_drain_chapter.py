@@ -10,16 +10,16 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.request import GateAnswer, GateRequest
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld, StepFailed
 from runbook.operations.drain import DrainSlaves, chapter
 from runbook.operations.drain.command import command_lock
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.request import GateAnswer, GateRequest
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.mesos.client import masters_of
@@ -37,7 +37,7 @@ Journal = list[dict[str, Any]]
 @pytest.fixture(autouse=True)
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     """`/web` runs on node1 and node3. Checks are evaluated once."""
-    monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+    monkeypatch.setattr("runbook.engine.checks.poll", lambda ask, **options: ask())
     monkeypatch.setattr(
         Flags, "ask", lambda source, hosts: {host.name: Flags.read(source, ModelHost().facts()) for host in hosts}
     )

@@ -13,12 +13,12 @@ import pytest
 
 from runbook import events
 from runbook._util.concurrency import poll
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Status
 from runbook.errors import LockHeld
 from runbook.operations.drain import command, quorums
 from runbook.operations.drain.command import command_lock, run_command
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Status
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.zookeeper.checks import Ensemble

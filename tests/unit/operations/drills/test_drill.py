@@ -8,18 +8,19 @@ from typing import Any, cast
 
 import pytest
 
-from runbook import events, outcomes
+from runbook import events
+from runbook.engine import outcomes
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.request import GateAnswer
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.operations.drills import FailoverDrill, chapter
 from runbook.operations.drills.observer import Observer
 from runbook.operations.drills.removal import Removals, removal
 from runbook.operations.drills.scenario import ClusterSnapshot
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.request import GateAnswer
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
 from runbook.services.marathon.instances import stalls
 from runbook.services.mesos.client import MesosMaster
 from tests.support.doubles.slaves import SITE, FakeSlaves
@@ -35,7 +36,7 @@ Journal = list[dict[str, Any]]
 @pytest.fixture(autouse=True)
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     """A healthy cluster, in which `/db` writes to a directory of node3. Checks are evaluated once."""
-    monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
+    monkeypatch.setattr("runbook.engine.checks.poll", lambda ask, **options: ask())
     monkeypatch.setattr(ClusterSnapshot, "ask", lambda site: BEFORE)
     monkeypatch.setattr(chapter, "_check_health", lambda site: CheckOutcome(True, "healthy"))
     monkeypatch.setattr(stalls, "is_stalled", lambda host: False)

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.errors import ParameterError, StepFailed
 from runbook.operations.drain import quorums
 from runbook.operations.members import transition
 from runbook.operations.members.masters import fencing_order, voters
 from runbook.operations.members.transition import EnsembleStage, Transition
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
 from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master.checks import MasterEnsemble

@@ -6,15 +6,16 @@ from collections.abc import Callable
 
 import pytest
 
-from runbook import events, outcomes
+from runbook import events
+from runbook.engine import outcomes
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.fact import Fetched
-from runbook.facts.units import Unit
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.units import Unit
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.slave.maintenance import MachineState

@@ -9,6 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine import checks
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.request import GateAnswer, GateRequest
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode
 from runbook.errors import (
     CheckFailed,
     DriftFound,
@@ -23,12 +29,6 @@ from runbook.errors import (
 from runbook.operations.lost import LostHosts
 from runbook.operations.members import ChangeMembers, chapter, ensemble, masters, steps
 from runbook.operations.members.transition import Transition
-from runbook.remote import checks
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.request import GateAnswer, GateRequest
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from runbook.remote.diff import before_after, unified_diff
-from runbook.remote.engine.prediction import unknown_until
+from runbook.engine.diff import before_after, unified_diff
+from runbook.engine.undo.prediction import unknown_until
 from tests.support.recorded.briefings import text_of
 from tests.support.samples.records import chapter, check, section, step
 

@@ -4,20 +4,20 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine import checks
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.modes import Mode
 from runbook.errors import RERUN, ApplyFailed, DeploymentFailed, GateRefused, ParameterError, Problem, StepFailed
 from runbook.events import subscribe
-from runbook.findings import ApplyCommand, Finding, Findings
 from runbook.records.briefing import failures
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.failure_parts import failure_parts
 from runbook.records.history import OPENED, History
 from runbook.records.record import FORMAT, all_of, history_of
 from runbook.records.section_history import SectionHistory
-from runbook.remote import checks
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.views.excerpts import evidence
+from runbook.views.findings import ApplyCommand, Finding, Findings
 from runbook.views.lines import plain
 
 SITE = Site.parse(

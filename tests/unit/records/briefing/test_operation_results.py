@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from runbook import Finding, Note
-from runbook.findings import Severity
 from runbook.operations.cluster_check.verdict import verdict
 from runbook.records.briefing import findings, notes
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import History
+from runbook.views.findings import Severity
 from runbook.views.lines import plain
 from tests.support.recorded.briefings import entries_of, text_of
 

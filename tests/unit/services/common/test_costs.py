@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts.options import parse_flags, parse_options
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts.options import parse_flags, parse_options
 from runbook.secrets import mask
 from runbook.services.common.daemon.costs import COSTS, Cost, with_costs
 from runbook.services.common.daemon.settings import Setting, SettingChange

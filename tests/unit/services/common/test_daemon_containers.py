@@ -11,14 +11,16 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.guarding import CallGuards, rules_of
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode
 from runbook.errors import StepFailed
-from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.facts.logs import LogEnd, LogLines
-from runbook.facts.system import HostPlatform
-from runbook.facts.units import Unit
-from runbook.findings import Severity
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.facts.logs import LogEnd, LogLines
+from runbook.hosts.facts.system import HostPlatform
+from runbook.hosts.facts.units import Unit
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.links import LinkTargets
 from runbook.operations.backup.selection import BackupSelection
@@ -30,10 +32,9 @@ from runbook.operations.drain import DrainSlaves, ReturnSlaves
 from runbook.operations.drills import faults
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
+from runbook.overview import checks as preflight_checks
+from runbook.overview.host_report import HostReport
 from runbook.pages.board.output import BYTES, tail
-from runbook.remote.engine.guarding import CallGuards, rules_of
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
 from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers, refuse_containers
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.starting import at_boot
@@ -43,8 +44,6 @@ from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.slave.chapter import MesosSlaves
-from runbook.services.overview import checks as preflight_checks
-from runbook.services.overview.host_report import HostReport
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
@@ -52,6 +51,7 @@ from runbook.site import Role, Site
 from runbook.steps import Service
 from runbook.steps.containers import Container
 from runbook.store.health import PartHealth
+from runbook.views.findings import Severity
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import (
     STOPPED,

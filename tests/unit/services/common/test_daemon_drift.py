@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
+from runbook.engine.change import Change
+from runbook.engine.step import Step
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from tests.support.hosts.local import ME, PRESENT, LocalHost, write_program
 from tests.support.models.host import ModelHost

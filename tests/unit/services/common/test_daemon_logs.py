@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Unknown
-from runbook.facts.logs import JournalLines, LogEnd, LogLines
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.services.common import logs
 from tests.support.hosts.local import LocalHost
 from tests.support.models.host import ModelHost, on_models

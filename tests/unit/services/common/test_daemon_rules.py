@@ -8,22 +8,22 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes import KnownCause
-from runbook.facts import FactUnknown, Unknown
-from runbook.facts.containers import ContainerLog, InspectedContainer
-from runbook.facts.fact import Fetched
-from runbook.facts.firewall import FilterRules
-from runbook.facts.logs import JournalLines, LogEnd, LogLines
-from runbook.facts.processes import OpenFiles, Processes
-from runbook.facts.reaching import ConnectionFault
-from runbook.facts.system import HostPlatform
-from runbook.findings import Finding
+from runbook.cluster.causes import KnownCause
+from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts.containers import ContainerLog, InspectedContainer
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.firewall import FilterRules
+from runbook.hosts.facts.logs import JournalLines, LogEnd, LogLines
+from runbook.hosts.facts.processes import OpenFiles, Processes
+from runbook.hosts.facts.reaching import ConnectionFault
+from runbook.hosts.facts.system import HostPlatform
 from runbook.services.common.logs import journal_drops
 from runbook.services.common.rules.log import log_rule
 from runbook.services.common.rules.network import obstacles
 from runbook.services.common.rules.shared import rules_of
 from runbook.services.mesos.rules import daemons
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import run_in_container, running_docker
 from tests.support.models.host import ModelHost

@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed, ParameterError, StepFailed
-from runbook.facts.system import HelpText
-from runbook.facts.units import SystemdVersion
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.ssh import routes
+from runbook.hosts.facts.system import HelpText
+from runbook.hosts.facts.units import SystemdVersion
+from runbook.hosts.ssh import routes
 from runbook.services.common.daemon.desired import declarable, seen_from
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flag_source import Edit

@@ -17,13 +17,13 @@ from unittest.mock import Mock
 import pytest
 
 from runbook._util.hashing import sha256
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import HostUnreachable, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.units import ManagerEnvironment
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.units import ManagerEnvironment
+from runbook.hosts.ssh import routes
 from runbook.operations.drain.settings import survive_restart
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses
 from runbook.services.common.daemon.costs import DROP
 from runbook.services.common.daemon.desired import seen_from

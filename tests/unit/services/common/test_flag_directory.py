@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import StepFailed
-from runbook.facts.system import HelpText
+from runbook.hosts.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, flag_source

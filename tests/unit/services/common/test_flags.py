@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from runbook.facts.units import ManagerEnvironment
-from runbook.remote.engine.change import Change
+from runbook.engine.change import Change
+from runbook.hosts.facts.units import ManagerEnvironment
 from runbook.services.common.daemon.costs import ACTIVATE, DROP
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flag_source import FlagSource

@@ -22,7 +22,7 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
-from runbook.remote.presence import Presence, presence_of
+from runbook.hosts.presence import Presence, presence_of
 from runbook.services.common.http.client import Answer, Endpoint, Timeouts, join_failures, redact_url
 from tests.support.doubles.http_server import Loopback, Piece, Request, Reset, Silence, answer
 

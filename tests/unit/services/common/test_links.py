@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.facts import Unknown
-from runbook.facts.fact import Fetched
-from runbook.facts.firewall import FilterRules
-from runbook.facts.names import NameAddresses
-from runbook.facts.reaching import ConnectionFault
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.firewall import FilterRules
+from runbook.hosts.facts.names import NameAddresses
+from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.services.common.links import check_routes
 from runbook.services.marathon.instances import checks as marathon
 from runbook.services.mesos.master import guards as masters

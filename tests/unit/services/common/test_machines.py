@@ -7,16 +7,16 @@ from unittest.mock import Mock
 
 import pytest
 
+from runbook.engine.hosts import Output
 from runbook.errors import EndpointUnreachable
 from runbook.operations.adopt import Access
 from runbook.operations.backup.addresses import save_addresses
-from runbook.remote.hosts import Output
+from runbook.overview.checks import evaluate
+from runbook.overview.host_report import HostReport
 from runbook.services.common.daemon import addresses
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.machines import MachineReport
 from runbook.services.mesos.host_names import host_names
-from runbook.services.overview.checks import evaluate
-from runbook.services.overview.host_report import HostReport
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.docker import without_docker
 from tests.support.models.system import with_system

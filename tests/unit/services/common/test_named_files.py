@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.facts import FactUnknown
+from runbook.hosts.facts import FactUnknown
 from runbook.services.common.daemon.named_files import NamedFiles
 from tests.support.models.host import ModelHost
 

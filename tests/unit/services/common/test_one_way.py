@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts.docker import SETTINGS, DaemonHelp
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
+from runbook.hosts.facts.docker import SETTINGS, DaemonHelp
 from runbook.services.common.daemon.costs import COSTS, add_cost_gates
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flags import Flags

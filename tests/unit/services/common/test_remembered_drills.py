@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.checks import CheckOutcome, CheckResult
+from runbook.engine.hosts import Hosts
+from runbook.engine.targets import Targets
 from runbook.errors import CheckFailed
-from runbook.facts import Unknown
-from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.targets import Targets
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import Unknown
 from runbook.services.common.drills import RememberedDrill, value_in_use
 from runbook.site import Site
 from tests.support.hosts.loopback import Fleet

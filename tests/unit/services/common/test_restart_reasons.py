@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from runbook.facts import HostFacts
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.restart import RestartReasons, find_restart_reasons

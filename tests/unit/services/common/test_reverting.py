@@ -7,11 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from runbook.facts.docker import SETTINGS
+from runbook.engine.hosts import Hosts
+from runbook.engine.undo import host_note
+from runbook.engine.undo.life_cycle import FormerSetting
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.operations.adopt.survey import daemon_steps
-from runbook.remote.engine import host_note
-from runbook.remote.engine.life_cycle import FormerSetting
-from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision, RevertibleFlags, label_of
 from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.services.mesos.flags import SLAVE, flag_source

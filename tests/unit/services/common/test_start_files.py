@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.facts.units import SystemdVersion
+from runbook.hosts.facts.units import SystemdVersion
 from runbook.services.common.daemon.costs import ACTIVATE
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flag_source import ZK_FILE

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import HostUnreachable, NotReady, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.units import Unit
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh import routes
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.units import Unit
+from runbook.hosts.ssh import routes
 from runbook.services.common.daemon import addresses, znodes
 from runbook.services.common.daemon.flag_source import ZK_FILE, FlagSource
 from runbook.services.common.daemon.flags import Flags

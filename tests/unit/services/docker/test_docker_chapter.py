@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts.containers import RunningContainers
-from runbook.facts.fact import Fetched
-from runbook.facts.files import FileText
-from runbook.remote.checks import CheckResult
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Status, Verdict
+from runbook.engine.checks import CheckResult
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Status, Verdict
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.files import FileText
 from runbook.services.docker.chapter import DockerHosts
 from tests.support.doubles.marathon import marathon_site
 from tests.support.doubles.marathon import parameters as fake_parameters
@@ -40,7 +40,7 @@ def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Op
     """Opens the chapter on the text of a parameter file. No host runs a container, and nothing is polled."""
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
     on_hosts(monkeypatch, lambda host: {RunningContainers: Fetched(0, "CONTAINER ID\n"), FileText: files_shown({})})
-    monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **_: ask())
+    monkeypatch.setattr("runbook.engine.checks.poll", lambda ask, **_: ask())
     monkeypatch.setattr(DockerHosts, "areas", ())  # these hosts have no facts for the rules
     return opener(DockerHosts, working_directory)
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable
-from runbook.facts import Unknown
-from runbook.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
-from runbook.facts.docker import DockerInfo
-from runbook.facts.fact import Fetched
-from runbook.facts.logs import LogLines
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
+from runbook.hosts.facts.docker import DockerInfo
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.logs import LogLines
 from runbook.services.docker import client
 from runbook.services.docker.client import EngineInfo
 from tests.support.models.given_facts import Printed, on_hosts, printing

@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.applying.waves import _build_request, _split_by_gate
+from runbook.engine.change import Change
+from runbook.engine.gates.dialog import answer_html
+from runbook.engine.gates.request import GateAnswer
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.facts.docker import SETTINGS, DaemonHelp
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.engine.waves import _build_request, _split_by_gate
-from runbook.remote.gates.dialog import answer_html
-from runbook.remote.gates.request import GateAnswer
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts.docker import SETTINGS, DaemonHelp
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.costs import add_start_gates
 from runbook.services.docker.settings import declarable
 from runbook.services.docker.steps import configured_service

@@ -7,21 +7,21 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.causes import Area, logged
-from runbook.causes.catalogue import causes_of
-from runbook.causes.rule import CannotTell, Rule
+from runbook.cluster.causes import Area, logged
+from runbook.cluster.causes.catalogue import causes_of
+from runbook.cluster.causes.rule import CannotTell, Rule
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable
-from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer, RunningContainers
-from runbook.facts.docker import SETTINGS
-from runbook.facts.firewall import FilterRule, FilterRules, FilterTable, NatRules
-from runbook.facts.logs import JournalLines, LogLines
-from runbook.facts.names import Interfaces
-from runbook.findings import Finding
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.firewall import FilterRule, FilterRules, FilterTable, NatRules
+from runbook.hosts.facts.logs import JournalLines, LogLines
+from runbook.hosts.facts.names import Interfaces
 from runbook.services.common.rules.starting import down
 from runbook.services.docker.diagnose import explain
 from runbook.services.docker.rules import daemon, network, storage
+from runbook.views.findings import Finding
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import STOPPED, add_container, running_docker, silenced, stopped_docker
 from tests.support.models.host import CLOCK, ModelHost, on_models

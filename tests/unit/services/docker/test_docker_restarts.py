@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from runbook.facts.containers import RunningContainers
-from runbook.facts.docker import SETTINGS
-from runbook.facts.system import ClockReading
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Output
+from runbook.engine.change import Change
+from runbook.engine.hosts import Output
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.system import ClockReading
 from runbook.services.docker import steps, workload
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks
 from runbook.services.docker.client import DaemonState

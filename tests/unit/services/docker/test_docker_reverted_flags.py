@@ -4,8 +4,8 @@ import json
 from dataclasses import asdict
 from pathlib import Path
 
-from runbook.remote.engine import host_note
-from runbook.remote.engine.life_cycle import FormerSetting, HostUndo
+from runbook.engine.undo import host_note
+from runbook.engine.undo.life_cycle import FormerSetting, HostUndo
 from runbook.services.docker.chapter import DockerHosts
 from runbook.site import Site
 from tests.support.doubles.marathon import parameters

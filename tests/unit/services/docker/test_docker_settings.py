@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
 from runbook.errors import StepFailed
-from runbook.facts import FactUnknown
-from runbook.facts.docker import SETTINGS
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts import FactUnknown
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.docker.restart import with_reported_settings
 from runbook.services.docker.settings import DaemonJson, SettingsInUse
 from runbook.steps.permissions import ClosedToOthers

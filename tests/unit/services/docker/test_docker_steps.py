@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from runbook.facts.docker import SETTINGS
-from runbook.facts.files import PathStatus
-from runbook.facts.units import Unit
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.gates.approval import UPGRADE
-from runbook.remote.modes import Mode
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import UPGRADE
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.facts.units import Unit
 from runbook.services.common.daemon.costs import ACTIVATE
 from runbook.services.docker import daemon, steps
 from runbook.services.docker.checks import DockerSnapshot

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable
-from runbook.facts import Unknown
-from runbook.facts.fact import Fetched
-from runbook.facts.images import ListedImages
-from runbook.facts.packages import ChangedFile, ChangedFiles
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.fact import Fetched
+from runbook.hosts.facts.images import ListedImages
+from runbook.hosts.facts.packages import ChangedFile, ChangedFiles
 from runbook.services.docker import tables
 from runbook.services.docker.client import EngineInfo
 from runbook.services.docker.tables import image_rows, read_unit

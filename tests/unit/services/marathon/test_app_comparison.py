@@ -14,8 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rehearsal.doubles.marathon import apps as double
-from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
 from runbook.services.marathon.definitions import RECORDED, body_of, differences, dropped_fields, fields_of, update_of
 from tests.support.samples.marathon_answers import in_11, in_15
 

@@ -10,10 +10,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode
 from runbook.errors import CheckFailed, EndpointTimeout, LoginRefused
 from runbook.pages.board.actions import Scale
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode
 from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer

@@ -2,8 +2,8 @@
 
 import pytest
 
-from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import InspectedContainer
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.apps.image_volumes import _read_anonymous_volumes

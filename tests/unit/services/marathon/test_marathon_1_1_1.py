@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from runbook.causes import Area
+from runbook.cluster.causes import Area
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode, Status
 from runbook.errors import AppInvalid, ApplyFailed, GateRefused, StepFailed
 from runbook.pages.board import actions
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp, _fetch_progress

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode, Status
 from runbook.errors import CheckFailed, GateRefused
 from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
 from runbook.services.common.host_data import data_volumes
 from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL, AppTransition, SharedVolume
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, NamedAppStep, ScaledApp

@@ -12,14 +12,14 @@ import pytest
 import tenacity
 
 from runbook._util.hashing import sha256
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.engine.modes import Status, Verdict
+from runbook.engine.outcomes import Outcome
+from runbook.engine.results import ApplyResult
 from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, EndpointUnreachable, ParameterError
-from runbook.outcomes import Outcome
 from runbook.records import journal
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Status, Verdict
-from runbook.remote.results import ApplyResult
-from runbook.rollout.resuming import scope
+from runbook.run.rollout.resuming import scope
 from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.instances.checks import Instances, MarathonFramework

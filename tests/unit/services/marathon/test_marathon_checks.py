@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from runbook.remote.checks import CheckOutcome
+from runbook.engine.checks import CheckOutcome
 from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.apps import checks
 from runbook.services.marathon.apps.checks import answers

@@ -8,7 +8,12 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from runbook import events, outcomes
+from runbook import events
+from runbook.engine import outcomes
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode, Status
+from runbook.engine.outcomes import Outcome
+from runbook.engine.results import ApplyResult
 from runbook.errors import (
     AppInvalid,
     AppLocked,
@@ -21,15 +26,11 @@ from runbook.errors import (
     SecretError,
     ServiceError,
 )
-from runbook.findings import Findings
-from runbook.outcomes import Outcome
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import ApplyResult
 from runbook.services.marathon.apps import deployments
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, Progress, ScaledApp, follow
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.site import ApprovalParameters, Site
+from runbook.views.findings import Findings
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, site_of
 from tests.support.samples.marathon_answers import VERSION, in_11, task
 

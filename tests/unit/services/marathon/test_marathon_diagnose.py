@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from runbook.causes import Area, logged
-from runbook.causes.catalogue import causes_of
+from runbook.cluster.causes import Area, logged
+from runbook.cluster.causes.catalogue import causes_of
 from runbook.errors import AppLocked, NoLeader, ServiceError
-from runbook.findings import Finding
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.diagnose import explain, explain_lock
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.normal_form import host_ports
+from runbook.views.findings import Finding
 from tests.support.logged_ids import logged_ids
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, in_11, task

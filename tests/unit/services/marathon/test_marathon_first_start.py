@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
 from runbook.services.marathon.instances import steps
 from runbook.site import Site
 from tests.support.models.daemons import install_marathon, start

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.instances import checks
 from runbook.services.marathon.instances.checks import Instances

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.modes import Mode, Status
 from runbook.errors import EndpointTimeout, GateRefused, StepFailed
-from runbook.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
 from runbook.operations.backup.apps.restore import AppPlanner, SavedApp
 from runbook.pages.board.actions import Restart, RollBack, Scale
-from runbook.remote.engine.change import Change
-from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.apps import shared_data
 from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts.logs import LogLines, MatchingLines
+from runbook.hosts.facts.logs import LogLines, MatchingLines
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import ConfiguredDaemon
 from runbook.services.marathon.instances import steps

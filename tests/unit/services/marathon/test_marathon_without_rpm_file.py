@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import ParameterError
-from runbook.facts import Unknown
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import HostPlatform
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.system import HostPlatform
 from runbook.services.marathon.instances.steps import install, needs_no_file
 from runbook.site import Site
 from tests.support.models.daemons import install_marathon, start

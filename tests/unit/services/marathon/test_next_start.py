@@ -9,12 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.gates.tasks import AffectedTask, TaskListing
+from runbook.engine.modes import Mode
 from runbook.errors import EndpointUnreachable, SecretError, ServiceError, StepFailed
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.pages.board.actions import KillTask, Restart, Scale
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.tasks import AffectedTask, TaskListing
-from runbook.remote.modes import Mode
 from runbook.services.docker import checks
 from runbook.services.docker.client import DaemonState
 from runbook.services.marathon.apps import next_start

@@ -15,6 +15,9 @@ from unittest.mock import patch
 import pytest
 import tenacity
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Status, Verdict
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
@@ -25,17 +28,14 @@ from runbook.errors import (
     ParameterError,
     TunnelFailed,
 )
-from runbook.facts import Found, Missing, Unknown
+from runbook.hosts.facts import Found, Missing, Unknown
 from runbook.records import closing, journal, record
 from runbook.records.history import History
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Status, Verdict
-from runbook.rollout.notebooks import hashes, sources
-from runbook.rollout.resuming import scope
-from runbook.rollout.resuming.attempts import Resumption
-from runbook.rollout.resuming.interval import Span
-from runbook.rollout.resuming.left_out import apps_left_out
+from runbook.run.rollout.notebooks import hashes, sources
+from runbook.run.rollout.resuming import scope
+from runbook.run.rollout.resuming.attempts import Resumption
+from runbook.run.rollout.resuming.interval import Span
+from runbook.run.rollout.resuming.left_out import apps_left_out
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.capacity import ClusterCapacity
@@ -250,7 +250,7 @@ def test_a_plan_does_not_take_a_marathon_out_of_reach_for_an_empty_one(
 
     handshake = "runbook.services.common.http.routed_pools._PlainConnection.connect"
     monkeypatch.setattr(
-        handshake if isinstance(error, ssl.SSLError) else "runbook.remote.ssh.routes._connect_directly", fail
+        handshake if isinstance(error, ssl.SSLError) else "runbook.hosts.ssh.routes._connect_directly", fail
     )
     cluster.open("plan", {"web": app()}).deploy_own_apps()
     assert cluster.statuses == {"/web": outcome}

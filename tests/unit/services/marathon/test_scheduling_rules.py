@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from runbook.causes.baseline import DAY
-from runbook.causes.diagnosis import _Run
-from runbook.causes.thresholds import Thresholds
+from runbook.cluster.causes.baseline import DAY
+from runbook.cluster.causes.diagnosis import _Run
+from runbook.cluster.causes.thresholds import Thresholds
 from runbook.errors import HostUnreachable, LeaderUnreachable, NoLeader, NotReady
-from runbook.facts import Unknown
-from runbook.facts.containers import ContainerDetails, InspectedContainer
-from runbook.facts.logs import JournalLines, LogEnd, LogLines
-from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
-from runbook.findings import Finding
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer
+from runbook.hosts.facts.logs import JournalLines, LogEnd, LogLines
+from runbook.hosts.facts.names import Interfaces, NameAddresses, ResolvedName
+from runbook.overview.parts import ask_marathon
 from runbook.services.common.daemon import addresses, writing
 from runbook.services.common.daemon import desired as daemon_desired
 from runbook.services.common.daemon.flags import Flags
@@ -44,10 +44,10 @@ from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import logs, masters, settings, slaves
 from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mesos.slave.tasks import ended_tasks
-from runbook.services.overview.parts import ask_marathon
-from runbook.services.overview.rules import versions
+from runbook.services.platform.rules import versions
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Site
+from runbook.views.findings import Finding
 from runbook.views.headroom import Gauge
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.daemons import install_marathon, install_mesos, start

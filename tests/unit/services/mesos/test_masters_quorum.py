@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
 from runbook.errors import EndpointUnreachable, StepFailed, TunnelFailed
-from runbook.facts.system import Clock
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts.system import Clock
 from runbook.services.common import logs
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import Election

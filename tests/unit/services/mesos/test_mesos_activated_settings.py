@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from runbook.remote.modes import Mode
+from runbook.engine.modes import Mode
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.master.weights import ignored_weights
 from runbook.services.mesos.model import TaskRecord

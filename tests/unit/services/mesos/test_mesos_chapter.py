@@ -8,10 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.targets import Targets
 from runbook.events import Event
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.targets import Targets
-from runbook.remote.hosts import Hosts
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master import checks
 from runbook.services.mesos.master.chapter import MesosMasters

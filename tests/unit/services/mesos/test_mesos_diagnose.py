@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes import logged
-from runbook.remote.hosts import Hosts
+from runbook.cluster.causes import logged
+from runbook.engine.hosts import Hosts
 from runbook.services.common.logs import (
     Milestones,
     Reached,

@@ -12,7 +12,6 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook.errors import EndpointUnreachable, RunbookError, UnexpectedAnswer
-from runbook.findings import Finding, Severity
 from runbook.services.mesos.election import (
     Election,
     MasterRecord,
@@ -20,6 +19,7 @@ from runbook.services.mesos.election import (
     judge_masters,
     read_election,
 )
+from runbook.views.findings import Finding, Severity
 from tests.support.recorded.mesos import election, payload, znodes
 
 Views = dict[str, MasterView | RunbookError]

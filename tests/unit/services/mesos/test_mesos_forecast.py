@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from runbook.errors import HostUnreachable
-from runbook.facts import Unknown
-from runbook.facts.files import LinkStatus
-from runbook.facts.logs import JournalLines, MatchingLines
-from runbook.facts.processes import Environments
-from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.files import LinkStatus
+from runbook.hosts.facts.logs import JournalLines, MatchingLines
+from runbook.hosts.facts.processes import Environments
+from runbook.hosts.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.flags import SLAVE, slave_flags
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.model import ClusterState

@@ -11,17 +11,17 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.logs import MatchingLines
+from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.logs import MatchingLines
+from runbook.hosts.presence import Presence
 from runbook.operations.drain import quorums
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.executions.execution import MAIN
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
-from runbook.remote.presence import Presence
 from runbook.services.common.daemon.configured import in_place
 from runbook.services.mesos import configuration, steps
 from runbook.services.mesos.election import Election, MasterRecord, MasterView

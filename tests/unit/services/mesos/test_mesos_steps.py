@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from runbook.errors import StepFailed
-from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer, RunningContainers
-from runbook.facts.processes import Environments
-from runbook.facts.system import ReaderId
-from runbook.facts.units import Unit
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
+from runbook.hosts.facts.processes import Environments
+from runbook.hosts.facts.system import ReaderId
+from runbook.hosts.facts.units import Unit
 from runbook.services.mesos.slave.reset import EndSlaveTasks
 from runbook.services.mesos.workload import MesosWorkload
 from tests.support.models.mesos import HUNG, MesosHost

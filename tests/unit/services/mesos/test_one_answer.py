@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from runbook.errors import NoLeader
+from runbook.overview.parts import framework_problem, slaves_status
 from runbook.pages.board.health import ClusterReadings, node_states
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MesosState
@@ -19,7 +20,6 @@ from runbook.services.mesos import host_names, questions
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import slaves
 from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.overview.parts import framework_problem, slaves_status
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 

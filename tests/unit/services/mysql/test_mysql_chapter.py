@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
+from runbook.engine.results import ApplyResult
 from runbook.errors import ParameterError
-from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.results import ApplyResult
 from runbook.services.mysql.chapter import MySql
 from tests.support.running.opening import opener
 

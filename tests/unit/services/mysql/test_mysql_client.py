@@ -14,6 +14,7 @@ from pathlib import Path
 import pymysql
 import pytest
 
+from runbook.engine.hosts import Output
 from runbook.errors import (
     ConnectionCut,
     EndpointTimeout,
@@ -26,7 +27,6 @@ from runbook.errors import (
     StatementRefused,
     UnexpectedAnswer,
 )
-from runbook.remote.hosts import Output
 from runbook.secrets import Secret
 from runbook.services.mysql.client import Account, MySqlCatalog, MySqlServer, exec_script, read_catalog
 from tests.support.hosts.local import PRESENT

@@ -11,6 +11,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.gates.approval import Approval
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode, Status
 from runbook.errors import (
     ChapterFailed,
     CheckFailed,
@@ -21,12 +25,8 @@ from runbook.errors import (
     LoginRefused,
     ServiceError,
 )
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.records import journal
-from runbook.remote.engine.change import Change
-from runbook.remote.gates.approval import Approval
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.definitions import App
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import ClusterState

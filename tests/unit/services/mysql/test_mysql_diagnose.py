@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 
-from runbook.causes.rule import Rule
+from runbook.cluster.causes.rule import Rule
+from runbook.engine.hosts import Hosts
 from runbook.errors import (
     ConnectionCut,
     EndpointUnreachable,
@@ -18,16 +19,15 @@ from runbook.errors import (
     NotFound,
     ServiceError,
 )
-from runbook.facts.containers import AllContainers, ListedContainer
-from runbook.facts.firewall import FilterRules
-from runbook.findings import Finding, Severity
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts.containers import AllContainers, ListedContainer
+from runbook.hosts.facts.firewall import FilterRules
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.diagnose import exposed_passwords
 from runbook.services.mysql.rules import clients, server
 from runbook.services.mysql.rules.clients import ListedClient, ServerState
 from runbook.services.mysql.rules.server import of_log
 from runbook.services.mysql.steps import secrets_directory
+from runbook.views.findings import Finding, Severity
 from tests.support.hosts.local import PRESENT, LocalHost, write_program
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.containers import with_containers
@@ -250,7 +250,7 @@ def test_a_holder_is_ended_only_if_no_other_client_can_be_meant() -> None:
 def test_files_and_containers_that_expose_a_password_are_found(
     tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setattr("runbook.site.mysql_additions.DIRECTORY", str(tmp_path / "etc"))
     parameters = site()
     updates = tmp_path / "mesos/meta/slaves/S0/task.updates"

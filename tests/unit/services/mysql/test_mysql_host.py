@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, NotFound
-from runbook.facts import Unknown
-from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer, ListedContainer
-from runbook.facts.files import DirectoryEntries
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.remote.hosts import Hosts
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import AllContainers, ContainerDetails, InspectedContainer, ListedContainer
+from runbook.hosts.facts.files import DirectoryEntries
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
 from runbook.services.mysql.host import DataHost, MySqlContainer
 from tests.support.models.host import ModelHost, on_models
 from tests.support.samples.mysql_site import site

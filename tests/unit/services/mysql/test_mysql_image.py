@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.step import Step
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Step
 from runbook.services.docker.steps import image_steps
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import preparation

@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from runbook.errors import EndpointUnreachable, HostUnreachable
-from runbook.findings import Severity
 from runbook.services.mysql.host import DataHost, MySqlContainer
 from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import Prerequisites
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.versions.table import Component
 from runbook.site import MySqlParameters, Site
+from runbook.views.findings import Severity
 from tests.support.recorded.mesos import payload
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import in_11, task

@@ -37,7 +37,7 @@ def passwords(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     return LocalHost(request.param, tmp_path / "state")
 
 

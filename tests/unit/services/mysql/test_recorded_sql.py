@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.remote.executions.execution import ExecutionLog
+from runbook.hosts.executions.execution import ExecutionLog
 from runbook.services.mysql.console import LOST, SqlConsole, SqlFailed
 
 TRIGGER = "USE `shop`;\nDELIMITER ;;\nCREATE TRIGGER t BEGIN\nDROP TABLE `in a body`;\nEND\n;;\nDELIMITER ;\n"

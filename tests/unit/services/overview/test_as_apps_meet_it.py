@@ -7,17 +7,17 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, LoginRefused, NotReady, TunnelFailed
-from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer
-from runbook.facts.docker import SETTINGS
-from runbook.facts.replies import HttpReply, Reply
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import InspectedContainer
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.replies import HttpReply, Reply
+from runbook.overview.mysql_row import ask_mysql
 from runbook.services.docker.rules.bridged import to_registry
 from runbook.services.docker.rules.defaults import not_reached
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.host_cache import count_allowed_errors
 from runbook.services.mysql.rules import app_hosts, clients
 from runbook.services.mysql.rules.clients import ServerState, server_state
-from runbook.services.overview.mysql_row import ask_mysql
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import run_in_container, running_docker

@@ -6,18 +6,18 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes import Area
-from runbook.causes.diagnosis import Diagnosis
-from runbook.facts import Unknown
-from runbook.findings import Finding, Severity
-from runbook.remote.engine import host_note
-from runbook.remote.engine.life_cycle import FormerSetting, HostUndo
-from runbook.services.overview import changed
-from runbook.services.overview.changed import Comparison, StepDifference, compare_unwell
-from runbook.services.overview.changed_text import comparison_lines
-from runbook.services.overview.comparison import compared_sections
-from runbook.services.overview.parts import PartStatus
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.engine.undo import host_note
+from runbook.engine.undo.life_cycle import FormerSetting, HostUndo
+from runbook.hosts.facts import Unknown
+from runbook.overview import changed
+from runbook.overview.changed import Comparison, StepDifference, compare_unwell
+from runbook.overview.changed_text import comparison_lines
+from runbook.overview.comparison import compared_sections
+from runbook.overview.parts import PartStatus
 from runbook.site import Site
+from runbook.views.findings import Finding, Severity
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.host import ModelHost
 

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts.containers import ListedContainer, RunningContainers
-from runbook.facts.disks import Disk, DiskSpace
-from runbook.facts.firewall import NatRules
-from runbook.facts.names import Interfaces
-from runbook.facts.replies import HttpReply, Reply
-from runbook.services.overview.glance import is_suspect, signs
+from runbook.hosts.facts.containers import ListedContainer, RunningContainers
+from runbook.hosts.facts.disks import Disk, DiskSpace
+from runbook.hosts.facts.firewall import NatRules
+from runbook.hosts.facts.names import Interfaces
+from runbook.hosts.facts.replies import HttpReply, Reply
+from runbook.overview.glance import is_suspect, signs
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import run_in_container, running_docker, silenced

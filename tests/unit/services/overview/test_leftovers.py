@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from runbook.facts import Unknown
-from runbook.facts.containers import AllContainers, ListedContainer
-from runbook.facts.disks import QuickUsage
-from runbook.facts.files import RealPath
-from runbook.facts.packages import ChangedFile, ChangedFiles
-from runbook.facts.processes import WorkingDirectories
-from runbook.services.overview import leftovers
-from runbook.services.overview.leftovers import ManualLeftover
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.containers import AllContainers, ListedContainer
+from runbook.hosts.facts.disks import QuickUsage
+from runbook.hosts.facts.files import RealPath
+from runbook.hosts.facts.packages import ChangedFile, ChangedFiles
+from runbook.hosts.facts.processes import WorkingDirectories
+from runbook.overview import leftovers
+from runbook.overview.leftovers import ManualLeftover
 from runbook.site import Site
 from tests.support.models.docker import running_docker, silenced
 from tests.support.models.host import ModelHost

@@ -7,19 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from runbook.causes import Area
-from runbook.causes.baseline import Baseline
-from runbook.facts.containers import ContainerMatches
-from runbook.facts.files import LinkStatus
-from runbook.facts.logs import JournalMatches, LogEnd, LogLines, LogMatches
-from runbook.facts.paths import HostFile
-from runbook.findings import Finding
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.baseline import Baseline
+from runbook.hosts.facts.containers import ContainerMatches
+from runbook.hosts.facts.files import LinkStatus
+from runbook.hosts.facts.logs import JournalMatches, LogEnd, LogLines, LogMatches
+from runbook.hosts.facts.paths import HostFile
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql.rules.clients import ServerState, server_state
 from runbook.services.mysql.steps import data_host
-from runbook.services.overview.rules.new_errors import RULES, STORED, ServerLog, collect_fingerprints
+from runbook.services.platform.rules.new_errors import RULES, STORED, ServerLog, collect_fingerprints
 from runbook.services.zookeeper.report import START_LINE
 from runbook.site import Site
+from runbook.views.findings import Finding
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.docker import add_container, running_docker
 from tests.support.models.host import CLOCK, ModelHost

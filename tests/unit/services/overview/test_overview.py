@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import ChapterFailed, DriftFound
-from runbook.facts import Unknown
-from runbook.facts.logs import LogLines, MatchingLines
-from runbook.facts.system import ProgramVersion
-from runbook.findings import Finding, Severity
-from runbook.rollout.resuming import scope
-from runbook.rollout.resuming.scope import Scope
-from runbook.services.overview import preflight
-from runbook.services.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, versions
-from runbook.services.overview.preflight import Preflight
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.logs import LogLines, MatchingLines
+from runbook.hosts.facts.system import ProgramVersion
+from runbook.overview import preflight
+from runbook.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, versions
+from runbook.overview.preflight import Preflight
+from runbook.run.rollout.resuming import scope
+from runbook.run.rollout.resuming.scope import Scope
+from runbook.views.findings import Finding, Severity
 from tests.support.models.docker import HUNG, add_container, running_docker, silenced, without_docker
 from tests.support.models.host import ModelHost
 from tests.support.models.system import with_system

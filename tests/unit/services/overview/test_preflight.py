@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from rich.console import Console
 
 from runbook.cli import main
+from runbook.engine.hosts import Output
 from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
@@ -20,24 +21,23 @@ from runbook.errors import (
     HostUnreachable,
     LoginShellFailed,
 )
-from runbook.facts import Unknown
-from runbook.facts.disks import Disk, XfsHasFileTypes
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.facts.listeners import ListeningSockets
-from runbook.facts.packages import InstalledPackage
-from runbook.facts.processes import Processes, ProcessTable
-from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ReaderId
-from runbook.facts.units import FailedUnits, SystemState
-from runbook.facts.yum import Offer, OfferedPackage
-from runbook.findings import Finding, Severity
 from runbook.fleet import health
-from runbook.remote.hosts import Output
-from runbook.services.overview import preflight
-from runbook.services.overview.checks import evaluate
-from runbook.services.overview.host_report import HostReport
-from runbook.services.overview.preflight import Preflight
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.disks import Disk, XfsHasFileTypes
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.facts.listeners import ListeningSockets
+from runbook.hosts.facts.packages import InstalledPackage
+from runbook.hosts.facts.processes import Processes, ProcessTable
+from runbook.hosts.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ReaderId
+from runbook.hosts.facts.units import FailedUnits, SystemState
+from runbook.hosts.facts.yum import Offer, OfferedPackage
+from runbook.overview import preflight
+from runbook.overview.checks import evaluate
+from runbook.overview.host_report import HostReport
+from runbook.overview.preflight import Preflight
 from runbook.site import ROLES as FACTS
 from runbook.site import Site
+from runbook.views.findings import Finding, Severity
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.containers import with_containers
 from tests.support.models.docker import HUNG, running_docker, silenced

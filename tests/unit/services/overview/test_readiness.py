@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from runbook.findings import Finding, Severity
-from runbook.remote.hosts import Hosts
-from runbook.services.overview.chapter import readiness
-from runbook.services.overview.preflight import Preflight
+from runbook.engine.hosts import Hosts
+from runbook.overview.chapter import readiness
+from runbook.overview.preflight import Preflight
+from runbook.views.findings import Finding, Severity
 from tests.support.samples.mesos_site import site
 
 

@@ -7,7 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.causes.diagnosis import Diagnosis
+from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.engine.restartable import DaemonReading
+from runbook.engine.undo import host_note
+from runbook.engine.undo.life_cycle import HostUndo, OpenRestart
 from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
@@ -18,25 +21,22 @@ from runbook.errors import (
     SecretError,
     TunnelFailed,
 )
-from runbook.facts import Unknown
-from runbook.facts.disks import Disk, DiskSpace
-from runbook.facts.logs import JournalLines, LogLines
-from runbook.findings import Severity
-from runbook.remote.engine import host_note
-from runbook.remote.engine.life_cycle import HostUndo, OpenRestart
-from runbook.remote.engine.restartable import DaemonReading
-from runbook.rollout.locks.holder import HOST_FILE, Holder
-from runbook.rollout.locks.lock import SiteLock
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.disks import Disk, DiskSpace
+from runbook.hosts.facts.logs import JournalLines, LogLines
+from runbook.overview import vital_rules
+from runbook.overview.mysql_row import ask_mysql
+from runbook.overview.open_changes import find_running_apply
+from runbook.overview.parts import PartStatus
+from runbook.overview.status import ClusterStatus, _doubt_rows_of_dead_hosts
+from runbook.overview.vitals import Vitals
+from runbook.run.rollout.locks.holder import HOST_FILE, Holder
+from runbook.run.rollout.locks.lock import SiteLock
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
-from runbook.services.overview import vital_rules
-from runbook.services.overview.mysql_row import ask_mysql
-from runbook.services.overview.open_changes import find_running_apply
-from runbook.services.overview.parts import PartStatus
-from runbook.services.overview.rules.access import UNREACHABLE
-from runbook.services.overview.status import ClusterStatus, _doubt_rows_of_dead_hosts
-from runbook.services.overview.vitals import Vitals
+from runbook.services.platform.rules.access import UNREACHABLE
 from runbook.site import Site
+from runbook.views.findings import Severity
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.daemons import install_mesos, start
 from tests.support.models.docker import running_docker, stopped_docker
@@ -181,9 +181,9 @@ def test_no_row_has_a_tick_while_it_counts_on_a_dead_host(monkeypatch, task_host
     )
     diagnosis = Diagnosis({UNREACHABLE.finding("node2", "no answer", address="192.0.2.2"): ()})
     cluster = SimpleNamespace(site=site)
-    monkeypatch.setattr("runbook.services.overview.status.list_task_hosts", lambda _: pytest.fail("no host is dead"))
+    monkeypatch.setattr("runbook.overview.status.list_task_hosts", lambda _: pytest.fail("no host is dead"))
     assert _doubt_rows_of_dead_hosts(rows, Diagnosis({}), cluster) == rows
-    monkeypatch.setattr("runbook.services.overview.status.list_task_hosts", lambda _: task_hosts)
+    monkeypatch.setattr("runbook.overview.status.list_task_hosts", lambda _: task_hosts)
     doubted = _doubt_rows_of_dead_hosts(rows, diagnosis, cluster)
     assert [row.state for row in doubted] == ["warning", apps, "warning", "ok"]
     assert doubted[2].summary == "answers; not checked from node2, which does not answer"

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.modes import Status
 from runbook.errors import ChapterFailed, CheckFailed, EndpointUnreachable, GateRefused, ParameterError
-from runbook.remote.modes import Status
-from runbook.running.run import ChapterRun
+from runbook.run.running.run import ChapterRun
 from runbook.services.registry import Registry, chapter
 from runbook.services.registry.chapter import RegistryChapter
 from tests.support.doubles.registry import FakeRegistry

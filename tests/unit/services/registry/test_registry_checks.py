@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from runbook import events
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts, Output
+from runbook.engine.modes import Mode
+from runbook.engine.targets import Targets
 from runbook.errors import CheckFailed, EndpointUnreachable, ManifestUnknown
-from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.targets import Targets
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
-from runbook.remote.ssh.shell import Piece, question
+from runbook.hosts.facts.images import ImageDetails, InspectedImage
+from runbook.hosts.ssh.shell import Piece, question
 from runbook.services.registry import ImageConfig, Registry, checks
 from runbook.services.registry.checks import DockerCommand
 from tests.support.doubles.registry import FakeRegistry, image

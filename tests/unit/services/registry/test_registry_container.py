@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from runbook.errors import HostUnreachable
-from runbook.facts import Unknown
+from runbook.hosts.facts import Unknown
 from runbook.services.registry.container import ContainerReport
 from tests.support.models.containers import with_containers, without_docker
 from tests.support.models.host import ModelHost

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from runbook.facts.docker import SETTINGS
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import ANYTHING
-from runbook.remote.modes import Mode
+from runbook.engine.change import Change
+from runbook.engine.modes import Mode
+from runbook.engine.step import ANYTHING
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.registry.expected_tasks import ExpectedTasks, due_apps
 from runbook.services.registry.steps import trust_steps
 from runbook.services.registry.trust import Trust

@@ -13,14 +13,14 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.checks import CheckOutcome, check
+from runbook.engine.gates.approval import Approval
+from runbook.engine.hosts import Output
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
-from runbook.facts import HostFacts
-from runbook.facts.container_files import RegistryFiles
-from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.gates.approval import Approval
-from runbook.remote.hosts import Output
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.container_files import RegistryFiles
 from runbook.services.registry import Registry, garbage
 from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.services.registry.garbage import (

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
+from runbook.engine.hosts import Hosts
+from runbook.engine.probing import ProbedState
 from runbook.errors import HostUnreachable, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.container_files import ContainerFile, RegistryFiles
-from runbook.facts.files import PathStatus
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.container_files import ContainerFile, RegistryFiles
+from runbook.hosts.facts.files import PathStatus
+from runbook.hosts.ssh.shell import quote
 from runbook.operations.adopt import containers
-from runbook.remote.engine.probing import ProbedState
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
 from runbook.services.registry import garbage, steps
 from runbook.services.registry.garbage import RunGarbageCollector
 from runbook.services.registry.location import CONFIG, LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, config_path

@@ -10,19 +10,19 @@ from typing import Any
 import pytest
 
 from runbook._util.hashing import sha256
-from runbook.causes.rule import Rule
+from runbook.cluster.causes.rule import Rule
 from runbook.errors import CredentialsRefused, EndpointUnreachable, RegistryTooOld, ServiceError, TlsMismatch
-from runbook.facts import FactUnknown, Unknown
-from runbook.facts.containers import ContainerLog
-from runbook.facts.docker import SETTINGS
-from runbook.facts.files import FileDigest
-from runbook.facts.firewall import FilterRule, FilterRules, FilterTable
-from runbook.facts.listeners import ListeningSockets
-from runbook.facts.replies import HttpReply, Reply
-from runbook.findings import Finding
+from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts.containers import ContainerLog
+from runbook.hosts.facts.docker import SETTINGS
+from runbook.hosts.facts.files import FileDigest
+from runbook.hosts.facts.firewall import FilterRule, FilterRules, FilterTable
+from runbook.hosts.facts.listeners import ListeningSockets
+from runbook.hosts.facts.replies import HttpReply, Reply
 from runbook.services.registry.questions import is_read_only
 from runbook.services.registry.rules import clients, server
 from runbook.services.registry.trust import KEY
+from runbook.views.findings import Finding
 from tests.support.doubles.http_server import Loopback
 from tests.support.hosts.local import LocalHost
 from tests.support.models.cluster import ModelCluster

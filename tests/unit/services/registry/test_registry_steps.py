@@ -10,9 +10,9 @@ import bcrypt
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
+from runbook.engine.probing import ProbedState
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts import Unknown
-from runbook.remote.engine.probing import ProbedState
+from runbook.hosts.facts import Unknown
 from runbook.secrets import Secret
 from runbook.services.registry import steps
 from runbook.services.registry.certificate import Certificate

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from runbook._util.hashing import sha256
-from runbook.findings import Finding
-from runbook.remote.hosts import Output
+from runbook.engine.hosts import Output
 from runbook.services.registry.garbage import DryRunFailed, Garbage, dry_run_script, read_dry_run
 from runbook.services.registry.storage import damaged_files, damaged_script
+from runbook.views.findings import Finding
 from tests.support.hosts.local import write_program
 from tests.support.samples.registry_site import site
 

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.engine.gates.approval import Approval
+from runbook.engine.gates.request import GateAnswer, GateRequest
+from runbook.engine.modes import Mode, Status
+from runbook.engine.results import StepResult
 from runbook.errors import GateRefused, ManifestUnknown, StepFailed
-from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.request import GateAnswer, GateRequest
-from runbook.remote.modes import Mode, Status
-from runbook.remote.results import StepResult
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.steps import api
 from tests.support.doubles.registry import FakeRegistry

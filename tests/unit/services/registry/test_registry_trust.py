@@ -9,12 +9,12 @@ from typing import TypeVar
 import pytest
 
 from runbook._util.hashing import sha256
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
+from runbook.engine.step import Step
 from runbook.errors import HostUnreachable, StepFailed
-from runbook.facts import Unknown
-from runbook.facts.docker import SETTINGS
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.registry import trust
 from runbook.services.registry.steps import DockerWithTrust, docker_service, dropin_content, trust_steps
 from runbook.services.registry.trust import DROPIN, KEY, Trust, covers, insecure_flags

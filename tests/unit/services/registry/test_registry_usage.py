@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote.hosts import Hosts
+from runbook.engine.hosts import Hosts
 from runbook.services.registry import usage
 from runbook.services.registry.names import ImageName
 from runbook.site import Site

@@ -6,10 +6,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.running import RunningMember, RunningSettings, running_differences

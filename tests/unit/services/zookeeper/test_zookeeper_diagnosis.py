@@ -17,18 +17,17 @@ from typing import Any
 
 import pytest
 
-from runbook.causes import Area
-from runbook.causes.diagnosis import find_causes
-from runbook.facts import Found, Missing, Unknown
-from runbook.facts.containers import RunningContainers
-from runbook.facts.files import FileEnds
-from runbook.facts.listeners import ListeningSocket, ListeningSockets
-from runbook.facts.logs import LogEnd, LogLines
-from runbook.facts.processes import CommandLines, ProcessWords
-from runbook.facts.reaching import ConnectionFault
-from runbook.facts.system import ProgramPath, SystemName, Uname
-from runbook.facts.users import DeniedPaths
-from runbook.findings import Finding, Severity
+from runbook.cluster.causes import Area
+from runbook.cluster.causes.diagnosis import find_causes
+from runbook.hosts.facts import Found, Missing, Unknown
+from runbook.hosts.facts.containers import RunningContainers
+from runbook.hosts.facts.files import FileEnds
+from runbook.hosts.facts.listeners import ListeningSocket, ListeningSockets
+from runbook.hosts.facts.logs import LogEnd, LogLines
+from runbook.hosts.facts.processes import CommandLines, ProcessWords
+from runbook.hosts.facts.reaching import ConnectionFault
+from runbook.hosts.facts.system import ProgramPath, SystemName, Uname
+from runbook.hosts.facts.users import DeniedPaths
 from runbook.services.common.rules.guarded import refused_apply, refused_start
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
@@ -36,6 +35,7 @@ from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.services.zookeeper.questions import divergence, ensemble, member_loads
 from runbook.services.zookeeper.report import complaints as complaints_in
 from runbook.services.zookeeper.rules import configuration, data, process
+from runbook.views.findings import Finding, Severity
 from tests.support.hosts.local import PRESENT, LocalHost
 from tests.support.models.cluster import ModelCluster
 from tests.support.models.host import ModelHost, on_models

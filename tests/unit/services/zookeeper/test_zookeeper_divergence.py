@@ -11,14 +11,14 @@ from types import SimpleNamespace
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from runbook.causes import ClusterReading
+from runbook.cluster.causes import ClusterReading
 from runbook.errors import NotReady
-from runbook.findings import Severity
-from runbook.services.overview.parts import PartStatus, ask_zookeeper
+from runbook.overview.parts import PartStatus, ask_zookeeper
 from runbook.services.zookeeper import checks
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, read_alike
 from runbook.services.zookeeper.client import ServerStats
 from runbook.site import Site
+from runbook.views.findings import Severity
 
 HOSTS = ", ".join(f"{{name: node{n}, address: 127.0.0.{n}, roles: [zookeeper]}}" for n in (1, 2, 3))
 SITE = Site.parse(f"name: test\nhosts: [{HOSTS}]\n", Path("test.yml"))

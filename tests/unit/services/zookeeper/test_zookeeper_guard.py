@@ -13,17 +13,17 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine import checks
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.hosts import Hosts
+from runbook.engine.modes import Mode, Status
+from runbook.engine.step import Step
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
-from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.files import FileText
-from runbook.facts.processes import Process
-from runbook.remote import checks
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.modes import Mode, Status
-from runbook.remote.presence import Presence
-from runbook.remote.ssh.state_directory import state_path
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
+from runbook.hosts.facts.files import FileText
+from runbook.hosts.facts.processes import Process
+from runbook.hosts.presence import Presence
+from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.zookeeper import checks as zookeeper_checks
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData

@@ -10,16 +10,16 @@ from pathlib import Path
 import pytest
 
 from runbook._util.hashing import sha256
+from runbook.engine.change import Change
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts.logs import LogEnd, LogLines
-from runbook.facts.units import Enablement
-from runbook.facts.users import DeniedPaths, UserName
+from runbook.hosts.facts.logs import LogEnd, LogLines
+from runbook.hosts.facts.units import Enablement
+from runbook.hosts.facts.users import DeniedPaths, UserName
+from runbook.hosts.ssh.shell import Piece
 from runbook.operations.members.ensemble import require_reconfig
 from runbook.operations.members.transition import check_restarts
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import Piece
 from runbook.services.zookeeper import boot
 from runbook.services.zookeeper.boot import MemberUnit
 from runbook.services.zookeeper.chapter import _read_newest_log
@@ -48,7 +48,7 @@ def change_of(step: Step, host: ModelHost | LocalHost, *pending: str) -> Change:
 
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
     return LocalHost(request.param, tmp_path / "state")
 
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from runbook.causes.thresholds import Thresholds
-from runbook.facts import FactUnknown, Unknown
-from runbook.facts.files import FileTree
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts.files import FileTree
 from runbook.services.common.rules.starting import at_boot
 from runbook.services.marathon.instances.checks import StoredState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember

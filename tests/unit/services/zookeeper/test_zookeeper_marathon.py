@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.gates.approval import Approval
+from runbook.engine.modes import Mode, Status, Verdict
+from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import EndpointUnreachable, GateRefused, NoLeader
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status, Verdict
-from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.instances.checks import MarathonFramework
 from runbook.services.zookeeper import marathon as zookeeper_marathon

@@ -7,10 +7,10 @@ from itertools import combinations
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
-from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.change import Change
-from runbook.remote.presence import Presence
+from runbook.hosts.presence import Presence
 from runbook.services.zookeeper import guard
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.config import VotingRule, ZooCfg, myid_path, zoo_cfg_path

@@ -11,8 +11,8 @@ import pytest
 
 from runbook._util.concurrency import poll
 from runbook.errors import StepFailed
-from runbook.facts import Unknown
-from runbook.facts.units import ManagerEnvironment
+from runbook.hosts.facts import Unknown
+from runbook.hosts.facts.units import ManagerEnvironment
 from runbook.services.zookeeper.config import member_differences, server_lines
 from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
@@ -102,7 +102,7 @@ echo $! > zookeeper_server.pid"""
 
 @pytest.mark.parametrize("shell", PRESENT)
 def test_the_heap_of_a_login_survives_a_restart(tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
+    monkeypatch.setattr("runbook.hosts.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
     monkeypatch.setattr("runbook.steps.services.STEADY", 0.6)
     systemctl = r"printf '%s\n' PATH=/bin LoadState=not-found ActiveState=inactive"
     for name, text in {"zkServer.sh": ZKSERVER, "java": "read -r _ < forever", "systemctl": systemctl}.items():

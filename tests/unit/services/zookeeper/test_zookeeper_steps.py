@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.change import Change
+from runbook.engine.diff import before_after
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts.files import PathStatus, RealPath
-from runbook.facts.names import NameAddresses
-from runbook.remote.diff import before_after
-from runbook.remote.engine.change import Change
+from runbook.hosts.facts.files import PathStatus, RealPath
+from runbook.hosts.facts.names import NameAddresses
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.member import ConfigFiles

@@ -1,0 +1,213 @@
+"""`StepRun`: one step on one host, from its probe to its result. `run.py` drives all steps of a host together.
+
+A *probe* is a read-only script that prints what no fact shows. A *piece* is a part of the script of one SSH execution,
+and a *frame* is its output with its exit status; both have the same key, such as `change-2`. The *record* is the
+directory with the journal of a rollout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from runbook.engine.applying.fetching import PendingFacts
+from runbook.engine.applying.file_marks import marks_of_step
+from runbook.engine.change import Change
+from runbook.engine.modes import Mode, Status
+from runbook.engine.probing import plan_step, plan_step_ahead
+from runbook.engine.results import StepResult
+from runbook.engine.step import NO_PROBE, Step
+from runbook.errors import MAY_HAVE_CHANGED, RunbookError, StepFailed
+from runbook.hosts.executions import recording
+from runbook.hosts.executions.execution import Execution
+from runbook.hosts.facts.host import HostFacts
+from runbook.hosts.ssh.relay import Delivery
+from runbook.hosts.ssh.shell import Frame, Piece, question
+from runbook.hosts.ssh.state_directory import Upload
+from runbook.hosts.ssh.uploads import artifact_size, placing
+from runbook.secrets import mask
+
+NOTHING: frozenset[str] = frozenset()
+Vet = Callable[[Change], None]
+
+
+@dataclass(eq=False)
+class StepRun:
+    """The progress of one step on one host.
+
+    reading: the host when the step was last probed; None before. error: why the probe failed, if it did.
+    change: what remains to be done. attempted: the change that was sent to the host and may have been made.
+    cut_off: whether the output of a script ended before it showed what became of `attempted`.
+    output: what the script of the change printed, if it failed.
+    notes: what the result adds to its summary.
+    fetching: the facts that the script of the current wave fetches for this step.
+    executions: the scripts that were sent for its change, or that a plan shows.
+    vet: raises StepFailed for a change that ends a task which could not start again.
+    """
+
+    index: int
+    step: Step
+    reading: HostFacts | None = None
+    error: StepFailed | None = None
+    change: Change | None = None
+    attempted: Change | None = None
+    cut_off: bool = False
+    output: str = ""
+    result: StepResult | None = None
+    notes: list[str] = field(default_factory=list)
+    fetching: PendingFacts | None = None
+    executions: list[Execution] = field(default_factory=list)
+    vet: Vet | None = None
+
+    @property
+    def facts(self) -> HostFacts:
+        """The `reading` of a step that has been probed."""
+        assert self.reading is not None
+        return self.reading
+
+    @property
+    def pending(self) -> Change | None:
+        """The change to make, or None if there is none or it is only reported (`Change.kept`)."""
+        return self.change if self.change is not None and not self.change.kept else None
+
+    @property
+    def _awaited(self) -> str:
+        return f'the step "{self.step.label}"'
+
+    @property
+    def probe(self) -> Piece:
+        """The piece that runs the step's probe."""
+        text = question(self.step.probe())
+        subject = "" if text == NO_PROBE else f"probe {self.step.label}"
+        return Piece(f"probe-{self.index}", text, short=True, subject=subject, awaited=self._awaited)
+
+    def read(self, frame: Frame, host: HostFacts) -> None:
+        """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
+        self.reading = host.with_probe_output(frame.out)
+        self.error = None
+        if frame.status:
+            output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
+            self.error = StepFailed(f"could not determine the current state: {output}")
+
+    def plan(self, touched: frozenset[str] = NOTHING) -> Change | None:
+        """Return the change from the last probed state to the desired one, or None. `touched`: paths that will change.
+
+        Raises StepFailed if the probe failed, the desired state cannot be reached, or a file to upload is not as
+        expected.
+        """
+        if self.error is not None:
+            raise self.error
+        change = plan_step(self.step, self.facts, touched)
+        if change is None:
+            return None
+        for upload in change.uploads:
+            artifact_size(upload)
+        if self.vet and change.listings and not change.is_rollback:
+            self.vet(change)
+        return change
+
+    def plan_ahead(self, touched: frozenset[str]) -> Change | None:
+        """Return what `Step.plan_ahead` returns for the last probed state."""
+        if self.error is not None:
+            return None
+        return plan_step_ahead(self.step, self.facts, touched)
+
+    @property
+    def keys(self) -> tuple[str, str]:
+        """The keys of the pieces that put its uploads in place, and that make its change."""
+        return f"place-{self.index}", f"change-{self.index}"
+
+    def begin_change(self, script: str, deliveries: Mapping[Upload, Delivery]) -> list[Piece]:
+        """Mark the pending change as `attempted`, and return the pieces that place its uploads and run its `script`.
+
+        Nothing is sent. `deliveries` tells where each upload is on the host; their notes are added to `notes`.
+        """
+        self.attempted = change = self.pending
+        assert change is not None
+        place, make = self.keys
+        pieces = []
+        for upload in change.uploads:
+            delivery = deliveries[upload]
+            assert delivery.path is not None
+            if delivery.note:
+                self.notes.append(delivery.note)
+            pieces.append(Piece(place, placing(upload, delivery.path), must_succeed=True))
+        subject = f"change {self.step.label}"
+        return [*pieces, Piece(make, script, must_succeed=True, subject=subject, awaited=self._awaited)]
+
+    def record_sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, recording.NewExecution]]:
+        """Write this step's own `pieces` to the record, before they are sent, and add them to `executions`.
+
+        Return each with its entry in the record, which the caller completes with the outcome.
+        """
+        own = [piece for piece in pieces if piece.key in self.keys]
+        sent = [(piece, recording.sending(host, self.step.label, piece.text)) for piece in own]
+        self.executions += [execution for _, execution in sent]
+        return sent
+
+    def _record_planned_script(self, host: str, change: Change) -> None:
+        """Record the script that an apply would send, and add it to `executions`. Do nothing if building it fails."""
+        try:
+            script = self.step.script(change)
+        except Exception:  # noqa: BLE001 (a user's step need not expect this call in a plan)
+            return
+        self.executions.append(recording.planning(host, self.step.label, script))
+
+    def take_failure(self, frames: Mapping[str, Frame]) -> StepFailed | None:
+        """If this step's upload or script has failed, keep what it printed in `output`, and return the error."""
+        failed = next((frames[key] for key in self.keys if key in frames and frames[key].status), None)
+        if failed is None:
+            return None
+        assert self.change is not None
+        self.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
+        return StepFailed(f"{self.change.summary}: {self.output}")
+
+    def replan_to_confirm(self) -> str:
+        """Plan again from the last probe, and set `change`. Return why the step is not done; empty if it is."""
+        try:
+            self.change = self.plan()
+        except RunbookError as error:  # its plan may have asked for a further fact
+            made = "the change was made, but is not confirmed: " if self.attempted else ""
+            return f"{made}{error}"
+        if self.pending is None:
+            return ""
+        return f"the change was made, but the host still does not show the desired state:\n{self.pending.diff}"
+
+    @property
+    def accepted(self) -> tuple[Status, str, str]:
+        """The status, summary and diff of a step that is in the desired state, or whose difference is kept."""
+        if self.attempted is not None:
+            return Status.CHANGED, self.attempted.summary, self.attempted.diff
+        if self.change is None:
+            return Status.OK, "", ""
+        status = Status.KEPT if self.change.is_evaluated else Status.SKIPPED
+        return status, self.change.summary, self.change.diff
+
+    def given_up(self, reason: str, hint: str | None = None) -> tuple[str, str]:
+        """Return the summary and diff for a step that did not succeed. If its script was `cut_off`, the summary warns
+        that the host may have changed; otherwise the diff is empty.
+        """
+        if self.cut_off and self.attempted:
+            return str(RunbookError(f"{reason}; {MAY_HAVE_CHANGED}", hint)), self.attempted.diff
+        return str(RunbookError(reason, hint)), ""
+
+    def finish(self, result: StepResult, mode: Mode) -> None:
+        """Add the step's notes, output and scripts to `result`, write it to the journal, and keep it in `self.result`.
+
+        A plan also gets the marks of the step's files, by which its apply notices an edit, and the planned script.
+        """
+        result = replace(result, summary="; ".join(filter(None, [result.summary, *self.notes])))
+        if mode is Mode.PLAN:
+            result = replace(result, files=marks_of_step(self.step, self.reading, contents=self.pending is not None))
+            result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
+            if self.pending is not None:
+                result = replace(result, touches=sorted(path for path in self.step.touches if path.startswith("/")))
+            if self.pending is not None and not result.uncertain:
+                self._record_planned_script(result.host, self.pending)
+        if result.status is Status.SKIPPED and self.change is not None and not self.change.is_evaluated:
+            result = replace(result, routine=True)  # the host has nothing with which to compare it
+        if result.status is Status.OK and self.reading is not None:
+            result = replace(result, values=self.step.list_values(self.reading))
+        if self.output and self.attempted:
+            result = replace(result, output=self.output, attempted=self.attempted.diff)
+        self.result = replace(result, executions=tuple(self.executions)).record()

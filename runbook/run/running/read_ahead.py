@@ -1,0 +1,25 @@
+"""Fetch what several sections will read, in one execution for each host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import Step
+from runbook.engine.undo import host_note
+from runbook.hosts.facts.fact import Fact
+from runbook.site import HostParameters
+
+
+def fetch_reads(hosts: Hosts, reads: Callable[[HostParameters], Iterable[object]]) -> None:
+    """Prefetch each host's state file, the facts among its `reads`, and those that the steps among them need."""
+    members = {member.name: member for member in hosts}
+    hosts.examine(lambda host: host.load([host_note.fact(), *_list_needed_facts(reads(members[host.name]))]))
+
+
+def _list_needed_facts(reads: Iterable[object]) -> Iterator[Fact[object]]:
+    for read in reads:
+        if isinstance(read, Step):
+            yield from read.needed_facts
+        elif isinstance(read, Fact):
+            yield read

@@ -1,0 +1,113 @@
+"""The configuration of the JupyterLab that `runbook open` starts.
+
+It is quiet and private: it listens on the loopback, shows no news, looks for no updates, and contacts no other host.
+The operator's own JupyterLab keeps its settings and its workspaces.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from runbook.run.workspace.copies import START
+from runbook.secrets import redact_data
+from runbook.site import settings
+
+DEFAULTS: Mapping[str, Mapping[str, Any]] = {
+    "@jupyterlab/apputils-extension:notification": {"fetchNews": "false", "checkForUpdates": False},
+    "@jupyterlab/application-extension:shell": {
+        "layout": {"single": {}, "multiple": {"Table of Contents": {"area": "right"}}}
+    },
+    "@jupyterlab/apputils-extension:themes": {"adaptive-theme": True},  # light or dark, as the desktop
+    "@jupyterlab/docmanager-extension:plugin": {"autosaveInterval": 10},
+    "@jupyterlab/filebrowser-extension:browser": {"showLastModifiedColumn": False},  # room for the names
+    "@jupyterlab/notebook-extension:tracker": {"recordTiming": True},  # places outputs in the report of the record
+}
+"""Settings that differ from those of JupyterLab. Operators can change them in its settings editor."""
+PAGE = {
+    "disabledExtensions": {
+        "@jupyterlab/apputils-extension:announcements": True,
+        "@voila-dashboards/jupyterlab-preview": True,
+    }
+}
+EXTENSIONS = {"jupyterlab": True, "jupyter_lsp": True}
+"""The extensions of the server. Others that are installed, such as Voilà's, are not loaded."""
+LAYOUT = {
+    "layout-restorer:data": {
+        "main": {"dock": {"type": "tab-area", "currentIndex": 0, "widgets": []}},
+        "left": {"collapsed": False, "visible": True, "current": "filebrowser"},
+        "right": {"collapsed": False, "visible": True, "current": "@jupyterlab/toc:plugin"},
+        "relativeSizes": [0.18, 0.64, 0.18],
+    }
+}
+"""The panels that are open at first: the files on the left, the table of contents on the right."""
+HIDDEN = ["journal.jsonl", ".*", "__pycache__"]
+"""Files that the file browser does not list. The journal must not be edited."""
+
+
+def own_settings() -> Path:
+    """Return the directory of the settings that operators change in this JupyterLab."""
+    return settings.directory() / "jupyterlab"
+
+
+def write_defaults(directory: Path) -> None:
+    """Write the default settings and the first layout to a temporary directory, as JupyterLab reads them."""
+    from jupyterlab_server.workspaces_handler import WorkspacesManager
+
+    (directory / "defaults").mkdir()
+    (directory / "defaults" / "overrides.json").write_text(json.dumps(DEFAULTS), encoding="utf-8")
+    (directory / "defaults" / "page_config.json").write_text(json.dumps(PAGE), encoding="utf-8")
+    workspace = {"data": LAYOUT, "metadata": {"id": "default"}}
+    WorkspacesManager(str(directory / "workspaces")).save("default", json.dumps(workspace))
+
+
+def configuration(record: Path, directory: Path, port: int, retries: int, token: str, browser: bool) -> dict[str, Any]:
+    """Return the configuration of the server, by class name.
+
+    `record` is the directory that it serves, `directory` the temporary one of `write_defaults`. If `port` is in use,
+    the next `retries` ports are tried.
+    """
+    from runbook.run.rollout.kernels.kernelspecs import OwnPython  # a chapter need not load jupyter_client
+
+    return {
+        "ServerApp": {
+            "ip": "127.0.0.1",
+            "port": port,
+            "port_retries": retries,
+            "root_dir": str(record.absolute()),
+            "open_browser": browser,
+            "allow_root": True,  # it listens on the loopback, with a token
+            "log_level": logging.ERROR,
+            "runtime_dir": str(directory),
+            "kernel_spec_manager_class": OwnPython,
+            "terminals_enabled": False,  # programs started there would continue the record
+            "no_browser_open_file": not browser,
+        },
+        "LabApp": {
+            "default_url": f"/lab/tree/{START}",
+            "app_settings_dir": str(directory / "defaults"),
+            "user_settings_dir": str(own_settings()),
+            "workspaces_dir": str(directory / "workspaces"),
+            "check_for_updates_class": "jupyterlab.NeverCheckForUpdate",
+            "extension_manager": "readonly",
+            "news_url": None,
+            "log_level": logging.ERROR,
+        },
+        "LanguageServerManager": {"autodetect": False},  # it runs npm
+        "IdentityProvider": {"token": token},
+        "PasswordIdentityProvider": {"allow_password_change": False},
+        "ContentsManager": {"hide_globs": HIDDEN, "pre_save_hook": mask_secrets},
+        "FileCheckpoints": {"checkpoint_dir": str(directory / "checkpoints")},  # a record has no copies of its files
+        "KernelManager": {"transport": "ipc", "shutdown_wait_time": 30.0},
+    }
+
+
+def mask_secrets(model: dict[str, Any], **_: Any) -> None:
+    """Mask known secrets in the outputs of a notebook before it is saved."""
+    if model["type"] == "notebook" and model.get("content"):
+        for cell in model["content"]["cells"]:
+            if "outputs" in cell:
+                cell["outputs"] = redact_data(cell["outputs"])
