@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from runbook.hosts.facts.listeners import ListeningSockets as ListeningSockets
     from runbook.hosts.facts.packages import InstalledPackage as InstalledPackage
     from runbook.hosts.facts.units import Unit as Unit
+    from runbook.hosts.ssh.shell import pipeline as pipeline
     from runbook.hosts.ssh.shell import quote as quote
     from runbook.operations.arguments import Validation as Validation
     from runbook.operations.operation import Operation as Operation
@@ -104,7 +105,7 @@ _PUBLIC = {
     "engine.modes": ("Mode",),
     "engine.results": ("ApplyResult",),
     "hosts.facts.lines": ("facts",),
-    "hosts.ssh.shell": ("quote",),
+    "hosts.ssh.shell": ("pipeline", "quote"),
     "engine.change": ("Change",),
     "engine.fact_step": ("FactStateStep", "FactStep"),
     "engine.step": ("StateStep", "Step"),

@@ -9,8 +9,7 @@ import importlib
 import os
 import pwd
 import sys
-from collections.abc import Iterable, Sequence
-from importlib.abc import MetaPathFinder
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from runbook._util.paths import SAFE_VARIABLE, foreign_owner, upwards
@@ -60,14 +59,14 @@ def _user_name(user: int) -> str:
         return str(user)
 
 
-class _OwnerCheck(MetaPathFinder):
-    """Refuses the modules of other users, whoever imports them. It leaves the finding to Python."""
+class _CheckedPath(list[str]):
+    """The `__path__` of this package. Python walks it for each import, whoever asks, so it refuses foreign modules."""
 
-    def find_spec(self, fullname: str, path: Sequence[str] | None, target: object = None) -> None:
-        if fullname.startswith(f"{__name__}."):
-            for directory in map(Path, path or ()):
-                refuse_foreign(directory, directory.rglob("*"))
+    def __iter__(self) -> Iterator[str]:
+        for directory in super().__iter__():
+            refuse_foreign(Path(directory), Path(directory).rglob("*"))
+            yield directory
 
 
-sys.meta_path.insert(0, _OwnerCheck())
+__path__ = _CheckedPath()
 use()

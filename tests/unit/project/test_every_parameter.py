@@ -413,7 +413,7 @@ CASES: dict[str, Case] = {
     "registry.password": Case(SECOND, steps, USER),
     **of_steps("registry_web", image="other", container="other", port=8300, container_port=8081, variables="url"),
     "open_ports": Case("8000-8100", loading),
-    **of_steps("operations.images.other", tag="other:2", file="moved.tar", sha256=ONE),
+    **of_steps("images.other", tag="other:2", file="moved.tar", sha256=ONE),
     **of_steps("artifacts.marathon", file="moved.rpm", sha256=ONE),
     "improvements.log_rotation": Case(False, log_files),
     "improvements.libprocess_ip": Case(False),

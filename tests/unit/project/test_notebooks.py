@@ -75,7 +75,7 @@ def notebook_with(*cells: str) -> NotebookNode:
             new_code_cell(parameters, metadata={"tags": ["parameters"]}),
             new_code_cell(opening),
             *map(new_code_cell, cells),
-            new_code_cell("run.chapter.finish()"),
+            new_code_cell("chapter.finish()"),
         ]
     )
 
@@ -87,7 +87,7 @@ def problems(tmp_path: Path, notebook: NotebookNode) -> list[str]:
 
 
 def test_calls_attributes_and_imports_are_allowed(tmp_path: Path) -> None:
-    cells = ("run.chapter.show_state()", "chapter", "result = chapter.site.name", "import os\nimport sys")
+    cells = ("chapter.show_state()", "chapter", "result = chapter.site.name", "import os\nimport sys")
     cells += ("table and table.frame.eval('a = b * c').nlargest(5, 'a')",)
     assert problems(tmp_path, notebook_with(*cells)) == []
 
@@ -108,10 +108,10 @@ def test_calls_attributes_and_imports_are_allowed(tmp_path: Path) -> None:
         ("out = !yum list", "uses `!`, `%` or `?`, which are not Python"),
         ("%%bash\nyum install mesos", "uses `!`, `%` or `?`, which are not Python"),
         ("chapter?", "uses `!`, `%` or `?`, which are not Python"),
-        ("run.chapter.show_state(); chapter.show_logs()", "makes 2 calls, expected one"),
-        ("run.chapter.apply(chapter.steps())", "makes 2 calls, expected one"),
+        ("chapter.show_state(); chapter.show_logs()", "makes 2 calls, expected one"),
+        ("chapter.apply(chapter.steps())", "makes 2 calls, expected one"),
         ("del chapter", "contains more than imports and one call: del chapter"),
-        ("run.chapter.mode = 'apply'", "contains more than imports and one call: chapter.mode = 'apply'"),
+        ("chapter.mode = 'apply'", "contains more than imports and one call: chapter.mode = 'apply'"),
         ("a, b = chapter.pair()", "contains more than imports and one call: a, b = chapter.pair()"),
         ("chapter.(", "is not Python"),
         ("", "is empty"),
@@ -123,7 +123,7 @@ def test_other_cells_are_refused(tmp_path: Path, cell: str, problem: str) -> Non
 
 
 def test_outputs_are_refused(tmp_path: Path) -> None:
-    notebook = notebook_with("run.chapter.show_state()")
+    notebook = notebook_with("chapter.show_state()")
     notebook.cells[3].outputs = [new_output("stream", text="x")]
     notebook.cells[3].execution_count = 3
     cell = "cell 4 (chapter.show_state())"
@@ -156,7 +156,7 @@ def test_parameters_must_be_one_cell_before_others(tmp_path: Path) -> None:
 
 def test_last_cell_must_finish_the_chapter_unless_it_stays_open(tmp_path: Path) -> None:
     notebook = notebook_with()
-    notebook.cells[-1] = new_code_cell("run.chapter.show()")
+    notebook.cells[-1] = new_code_cell("chapter.show()")
     assert problems(tmp_path, notebook) == ["the last cell with code does not finish the chapter"]
     notebook.cells[-1].metadata["tags"] = ["stays-open"]
     assert problems(tmp_path, notebook) == []

@@ -39,7 +39,7 @@ EXCEPTIONS = {
 
 def test_no_further_module_reads_a_host_by_itself() -> None:
     readers = {module for module, _, text in strings_of_sh() if READS.search(text)}
-    assert {module for module in readers if not module.startswith("facts.")} == set(EXCEPTIONS)
+    assert {module for module in readers if not module.startswith("hosts.facts.")} == set(EXCEPTIONS)
 
 
 def test_only_commands_have_a_probe() -> None:

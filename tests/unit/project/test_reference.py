@@ -16,7 +16,7 @@ DOCS = Path(__file__).parents[3] / "docs"
 def test_every_parameter_is_described() -> None:
     """The description is the comment on the field in runbook/site/schema.py."""
     sections = list(reference.parameters())
-    assert {"", "ssh.gateway", "hosts[]", "mesos.slave", "operations.images.NAME"} <= {path for path, _, _ in sections}
+    assert {"", "ssh.gateway", "hosts[]", "mesos.slave", "images.NAME"} <= {path for path, _, _ in sections}
     assert [f"{path}.{row.name}" for path, _, rows in sections for row in rows if not row.description] == []
 
 

@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from runbook.cli import main
+from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
 from runbook.hosts.facts.containers import InspectedContainer
@@ -257,12 +258,13 @@ def test_the_container_of_a_registry_with_tls_is_compared() -> None:
 
 
 def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.MonkeyPatch) -> None:
-    site, hosts, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(), Mock(), Mock()
-    monkeypatch.setattr("runbook.overview.comparison.running_members", lambda *_: {"node1": member})
-    monkeypatch.setattr("runbook.services.zookeeper.steps.service", service)
+    site, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(problem=""), Mock()
+    hosts = Hosts(site, site.hosts, Mode.VERIFY)
+    monkeypatch.setattr("runbook.services.zookeeper.daemon.running_members", lambda *_: {"node1": member})
+    monkeypatch.setattr("runbook.services.zookeeper.daemon.service", service)
+    monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **options: steps(site.hosts[0]))
     next(call for section, call in _calls(site, hosts, {}) if section == "1.2")()
-    hosts.having().apply.call_args.args[0](site.hosts[0])
-    service.assert_called_once_with(site, member.settings(), hosts=hosts.having())
+    assert service.call_args.args == (site, member.settings())
 
 
 # apps

@@ -59,7 +59,7 @@ def answer(
     monkeypatch: pytest.MonkeyPatch, members: Ensemble, is_complete: bool = True, can_rejoin: bool = True
 ) -> None:
     monkeypatch.setattr(quorums, "completeness", lambda *_: CheckOutcome(is_complete, "complete"))
-    monkeypatch.setattr(quorums, "with_votes", lambda site, ensemble: ensemble)
+    monkeypatch.setattr("runbook.services.mesos.master.guards.with_votes", lambda site, ensemble, hosts: ensemble)
     monkeypatch.setattr(Ensemble, "ask", lambda _: members)
     monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
     rejoins = CheckOutcome(can_rejoin, "a new process may not rejoin")
