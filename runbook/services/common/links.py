@@ -157,11 +157,15 @@ def try_routes(hosts: Hosts, routes: Iterable[Route]) -> TriedRoutes:
     return TriedRoutes([link for link in links if link.route not in untried], blocked, untried)
 
 
-def check_routes(hosts: Hosts, routes: Collection[Route], client: str) -> CheckOutcome:
-    """Check that all `routes` are open, and that the host `client` reaches a member of ZooKeeper."""
+def check_routes(hosts: Hosts, routes: Collection[Route], client: str, if_up: Collection[Route] = ()) -> CheckOutcome:
+    """Check that all `routes` are open, and that the host `client` reaches a member of ZooKeeper.
+
+    `if_up`: further routes, whose callers may be down. They count only if they can be tried.
+    """
     site = hosts.site
     to_zookeeper = {(client, member.name, site.zookeeper.client_port): None for member in site.having("zookeeper")}
-    tried = try_routes(hosts, [*routes, *to_zookeeper])
+    tried = try_routes(hosts, [*routes, *if_up, *to_zookeeper])
+    tried = tried.without(tried.untried.keys() & set(if_up).difference(routes))
     if to_zookeeper.keys() - {link.route for link in tried.blocked} - tried.untried.keys():
         return tried.without(to_zookeeper).judge()
     return tried.judge()

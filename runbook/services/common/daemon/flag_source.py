@@ -1,6 +1,6 @@
 """The places from which a daemon gets its flags and variables (its *packaging*), and how the runbook writes there.
 
-`FlagSource` is the base of the start scripts of packages: see mesos/wrapper.py and marathon/daemon/packagings.py.
+`FlagSource` is the base of the start scripts of packages: see mesos/wrapper.py and marathon/instances/packagings.py.
 `ForeignUnit` stands in for one of them on a host whose unit does not run that script.
 """
 

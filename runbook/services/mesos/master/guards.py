@@ -44,11 +44,11 @@ def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcom
         ensemble = MasterEnsemble.ask(site, reachable)
         if host not in ensemble.answering:
             return CheckOutcome(True, f"{host} has no connection to lose")
-        pairs = list(permutations(ensemble.answering, 2))
-        if host == ensemble.leader:
-            pairs += [(caller.name, master) for caller in site.having("marathon") for master in ensemble.answering]
-        routes = [(caller, master, site.on(master).mesos.master.port) for caller, master in pairs]
-        return check_routes(reachable, routes, host)
+        ports = {master: site.on(master).mesos.master.port for master in ensemble.answering}
+        routes = [(caller, master, ports[master]) for caller, master in permutations(ports, 2)]
+        schedulers = site.having("marathon") if host == ensemble.leader else ()
+        of_schedulers = [(caller.name, master, ports[master]) for caller in schedulers for master in ports]
+        return check_routes(reachable, routes, host, if_up=of_schedulers)
 
 
 @dataclass(frozen=True)

@@ -250,11 +250,12 @@ def _calls(site, hosts, skipped):
     return [(section.number, section.call) for section in compared_sections(site, hosts, skipped)]
 
 
-def test_the_container_of_a_registry_with_tls_is_compared() -> None:
+def test_the_container_of_a_registry_with_tls_is_compared(monkeypatch: pytest.MonkeyPatch) -> None:
     tls = "registry: {security: tls, tls: {certificate: c.pem, key: k.pem, ca: ca.pem}}\n"
-    hosts = Mock()
-    dict(_calls(Site.parse(DEFAULTS.replace(", registry_web", "") + IMAGES + tls, PATH), hosts, {}))["7.3"]()
-    assert "container registry" in [step.label for step in hosts.having().apply.call_args.args[0]]
+    site, apply = Site.parse(DEFAULTS.replace(", registry_web", "") + IMAGES + tls, PATH), Mock()
+    monkeypatch.setattr(Hosts, "apply", apply)
+    dict(_calls(site, Hosts(site, site.hosts, Mode.VERIFY), {}))["7.3"]()
+    assert "container registry" in [step.label for step in apply.call_args.args[0]]
 
 
 def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -109,10 +109,10 @@ def test_cluster_must_still_be_healthy_after_the_approval(monkeypatch: pytest.Mo
 
 def test_cluster_is_not_as_before_if_an_app_has_left_its_data(cluster: FakeSlaves) -> None:
     scenario = drill()._build_scenario()
-    assert chapter._compare_with_prediction(SITE, scenario, []).holds
+    assert chapter._compare_with_prediction(Hosts(SITE, SITE.hosts), scenario, []).holds
     cluster.running.clear()
     cluster.start("/db", "node2")
-    outcome = chapter._compare_with_prediction(SITE, scenario, [])
+    outcome = chapter._compare_with_prediction(Hosts(SITE, SITE.hosts), scenario, [])
     assert (outcome.holds, outcome.text) == (False, "/db runs elsewhere, without /srv/db of node3")
 
 

@@ -115,6 +115,7 @@ def test_restart_stop_and_drain_count_only_masters_that_are_known_to_vote(
     models[host] = log
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: masters(2, 2, 2))
     monkeypatch.setattr(quorums, "takes_part", lambda *_: CheckOutcome(True, ""))
+    monkeypatch.setattr(master_guards, "can_rejoin", lambda *_: CheckOutcome(True, ""))
     guard = master_guards.MasterGuard(SITE, lambda _: ())
     drained = quorums.can_do_without(Hosts.of(SITE), SITE.hosts[2].model_copy(update={"roles": ("mesos_master",)}))
     outcomes = [drained, *(guard("node3", change)[-1].probe() for change in (RESTART, STOP))]
