@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pkgutil import resolve_name
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
@@ -18,6 +18,8 @@ from runbook.engine.restartable import Restartable
 from runbook.engine.restarting.turns import check_each_host
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import Step
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.daemons import main_pid
 from runbook.site import HostParameters, Role, Site
 from runbook.site.declared import DaemonRole
 from runbook.site.roles import ROLES
@@ -44,6 +46,8 @@ class Daemon(ABC):
     """The seconds within which a restarted daemon must be back."""
     checks_each_turn: ClassVar[bool] = False
     """Whether `roll_out` requires `can_spare` before a host's turn, because the steps do not."""
+    signalled: ClassVar[str] = "all"
+    """The processes of its unit that get a signal for the daemon, as for `systemctl kill --kill-who`."""
 
     def __init__(self, hosts: Hosts) -> None:
         self.hosts, self.site = hosts, hosts.site
@@ -70,6 +74,25 @@ class Daemon(ABC):
     @abstractmethod
     def list_comparisons(self) -> Iterator[Comparison]:
         """Yield the sections by which `status` and `adopt` compare the hosts, which must be in mode `verify`."""
+
+    @staticmethod
+    def build_own_flags(site: Site, host: HostParameters) -> Mapping[str, Any]:
+        """Return the `DesiredSettings` of the flags that have parameters of their own; empty if it takes no flags."""
+        return {}
+
+    # its process
+
+    @classmethod
+    def is_controlled(cls, site: Site, host: HostFacts) -> bool:
+        """Return whether `build_signal` finds a process of the daemon on a host. Raises FactUnknown."""
+        return bool(main_pid(host, ROLES[cls.role].unit))
+
+    @classmethod
+    def build_signal(cls) -> tuple[str, str]:
+        """Return two texts of sh: the pid of the daemon, and the command that sends it the signal `$1`."""
+        unit = ROLES[cls.role].unit
+        pid = f"$(systemctl show -p MainPID {unit} | sed 's/^MainPID=//')"
+        return pid, f'systemctl kill --kill-who={cls.signalled} -s "$1" {unit}'
 
     # a rolling change
 
@@ -184,7 +207,12 @@ DAEMON_ROLES = tuple(role for role, facts in ROLES.items() if facts.daemon)
 """The roles that have a `Daemon`, in the order of their chapters. The others run in containers."""
 
 
+def daemon_class(role: Role) -> type[Daemon]:
+    """Import and return the class of one of the `DAEMON_ROLES`."""
+    kind: type[Daemon] = resolve_name(ROLES[role].daemon)
+    return kind
+
+
 def daemon_of(role: Role, hosts: Hosts) -> Daemon:
     """Return the daemon of one of the `DAEMON_ROLES`, on those of `hosts` that have the role."""
-    kind: type[Daemon] = resolve_name(ROLES[role].daemon)
-    return kind(hosts.having(role))
+    return daemon_class(role)(hosts.having(role))

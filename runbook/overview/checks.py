@@ -27,6 +27,7 @@ from runbook.errors import (
     StepFailed,
 )
 from runbook.hosts.facts import FactUnknown, Found, Unknown
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.facts.disks import XfsHasFileTypes
 from runbook.hosts.facts.docker import docker_daemon
 from runbook.hosts.facts.files import text_of
@@ -48,7 +49,6 @@ from runbook.overview.host_report import (
     required_space,
 )
 from runbook.secrets import mask
-from runbook.services.common.daemon.containers import PROGRAMS, own_processes
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.docker.steps import needed_images
@@ -62,6 +62,7 @@ from runbook.services.zookeeper.install import NO_JAVA, is_declared
 from runbook.services.zookeeper.member import has_java
 from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
+from runbook.site.roles import CLUSTER_ROLES
 from runbook.steps import saved
 from runbook.steps.containers import Published, published, way_out
 from runbook.steps.installing import package_manager
@@ -255,7 +256,7 @@ def _check_systemd(site: Site, report: HostReport, verifies: bool = False) -> Fi
 def _runs_its_daemons(report: HostReport) -> bool:
     """Return whether all daemons of the host run. That outweighs an estimate of what an installation needs."""
     roles = report.host.roles
-    if not all(own_processes(report.facts, role) for role in roles if role in PROGRAMS):
+    if not all(own_processes(report.facts, role) for role in roles if role in CLUSTER_ROLES):
         return False
     return "docker" not in roles or bool(docker_daemon(report.facts))
 

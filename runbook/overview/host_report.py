@@ -31,7 +31,6 @@ from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport
 from runbook.site import ROLES, HostParameters, Role, Site
-from runbook.steps import daemons
 from runbook.views.findings import Finding, Severity
 
 CONNECT_TIMEOUT = 2.0
@@ -45,7 +44,7 @@ TOOLS = (
 FIREWALLD = Unit("firewalld")
 FILE_SYSTEMS = FileText("/proc/filesystems")
 (DOCKER_ROOT,) = ROLES["docker"].disk
-DOCKER_PACKAGES = (*daemons.DOCKER_PACKAGES, "docker-common", "podman-docker")
+DOCKER_PACKAGES = (*ROLES["docker"].usual_packages, "docker-common", "podman-docker")
 """Packages with another Docker, which conflict with docker-engine."""
 DOCKER_POLICIES = ("docker-selinux", "container-selinux")
 """SELinux policies of other Docker packages. They conflict with docker-engine-selinux, which docker-engine requires

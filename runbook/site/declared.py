@@ -9,19 +9,17 @@ A site declares them for all hosts with the daemon, and a host may override them
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Literal
+from typing import Annotated, Literal, get_args
 
 from pydantic import BeforeValidator, JsonValue, WithJsonSchema
+
+from runbook.site.roles import ROLES
 
 DaemonRole = Literal["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 """The roles whose daemon has settings."""
 
 DECLARED_IN: Mapping[DaemonRole, tuple[str, str]] = {
-    "zookeeper": ("zookeeper.settings", "zookeeper.settings"),
-    "mesos_master": ("mesos.master.flags", "master.flags"),
-    "mesos_slave": ("mesos.slave.flags", "slave.flags"),
-    "marathon": ("marathon.flags", "marathon.flags"),
-    "docker": ("docker.settings", "docker.settings"),
+    role: fields for role in get_args(DaemonRole) if (fields := ROLES[role].settings)
 }
 """The field with the settings of each daemon: that of the site, and that of a host."""
 

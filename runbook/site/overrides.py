@@ -66,7 +66,7 @@ class OverridableSite(SiteParameters):
         return self._views[name]
 
     def values_in_use(self, name: str) -> list[Any]:
-        """Return the distinct values of an overridable parameter on the hosts that use it, or else that of the site."""
+        """Return the distinct values of a parameter on the hosts that use it, or else that of the site."""
         values = (self.on(host).value(name) for host in self.hosts if uses(host, name))
         return list(dict.fromkeys(values)) or [self.value(name)]
 
@@ -100,8 +100,8 @@ class OverridableSite(SiteParameters):
 
 
 def uses(host: HostParameters, name: str) -> bool:
-    """Return whether a host has a role that uses a parameter of `OVERRIDABLE`."""
-    return any(role in host.roles for role in OVERRIDABLE[name])
+    """Return whether a host has a role that uses a parameter of `OVERRIDABLE`; False for any other."""
+    return any(role in host.roles for role in OVERRIDABLE.get(name, ()))
 
 
 def checked(host: HostParameters, location: Location, file: ParameterFile) -> HostParameters:

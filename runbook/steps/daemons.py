@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
@@ -13,25 +13,11 @@ from runbook.engine.step import Step
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.contained import STARTS_CONTAINER, contained_processes
 from runbook.hosts.facts.containers import ContainerDetails
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.facts.processes import Process, ProcessDetails, Processes
 from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.site import Role, Site
-
-DOCKER_PACKAGES = (
-    *("docker-engine", "docker-ce", "docker-ee", "docker.io", "lxc-docker"),
-    *("docker", "docker-latest", "docker-io", "moby-engine"),
-)
-"""The usual names of the package with Docker's daemon."""
-
-_NAMES: Mapping[Role, str] = {
-    "zookeeper": r"zookeeper(-server)?|.*QuorumPeerMain",
-    "mesos_master": r"mesos-master",
-    "mesos_slave": r"mesos-(slave|agent)",
-    "marathon": r"marathon|mesosphere\.marathon\.Main|.*/marathon(-assembly[^/]*\.jar)?",
-    "docker": r"dockerd?(-current|-latest)?|docker\.socket|containerd",  # Docker's unit stops with the last two
-}
-"""The names of each daemon's units and programs."""
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 
 _JAVA_DAEMON = re.compile(r"[a-z.]*(QuorumPeer|marathon\.)Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*)")
 
@@ -57,7 +43,8 @@ class DaemonStep(Step):
 def roles_of_names(*names: str) -> tuple[Role, ...]:
     """Return the roles whose daemon has a unit or program with one of these names."""
     spellings = [name.removesuffix(".service") for name in names]
-    return tuple(role for role, pattern in _NAMES.items() if any(re.fullmatch(pattern, name) for name in spellings))
+    patterns = {role: facts.aliases for role, facts in ROLES.items() if facts.aliases}
+    return tuple(role for role, pattern in patterns.items() if any(re.fullmatch(pattern, name) for name in spellings))
 
 
 def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
@@ -77,9 +64,9 @@ def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
 
 def roles_of_containers(host: HostFacts, is_meant: Callable[[ContainerDetails], bool]) -> tuple[Role, ...]:
     """Return the roles whose daemon runs not on the host, but in a container that `is_meant`. Raises FactUnknown."""
-    units = (unit for unit, program in DAEMON_PROCESSES.items() if not daemon_processes(host, *program))
-    found = ((unit, daemon) for unit in units for daemon in contained_processes(host, *DAEMON_PROCESSES[unit]))
-    return roles_of_names(*(unit for unit, daemon in found if is_meant(daemon.container)))
+    roles = (role for role in CLUSTER_ROLES if not own_processes(host, role))
+    found = ((role, daemon) for role in roles for daemon in contained_processes(host, *ROLES[role].process_patterns))
+    return tuple(dict.fromkeys(role for role, daemon in found if is_meant(daemon.container)))
 
 
 def _is_started_by(commands: str, container: ContainerDetails) -> bool:
@@ -96,24 +83,18 @@ def _list_daemon_names(process: ProcessDetails) -> list[str]:
         return [word for word in process.arguments if _JAVA_DAEMON.fullmatch(word)]
     if re.fullmatch("docker(-current|-latest)?", process.name):  # `docker run` has that name too
         return [process.name] if "daemon" in process.arguments else []
-    name = process.name.removeprefix("lt-")  # see DAEMON_PROCESSES
+    name = process.name.removeprefix("lt-")  # see `process_patterns` of the master
     return [name] if name.startswith(("mesos-", "dockerd")) else []
 
 
 def roles_of_package(site: Site, spec: str) -> tuple[Role, ...]:
     """Return the roles whose daemon is in a package. As for yum, `spec` may have a version, architecture or glob."""
-    mesos = ("mesos", site.mesos.package)
-    packages: dict[Role, tuple[str, ...]] = {
-        "zookeeper": ("zookeeper", "zookeeper-server", "mesosphere-zookeeper"),
-        "mesos_master": mesos,
-        "mesos_slave": mesos,
-        "marathon": ("marathon", site.marathon.package),
-        "docker": (*DOCKER_PACKAGES, *site.values_in_use("docker.package")),
-    }
-    bare = package_name(spec)
-    return tuple(
-        role for role, names in packages.items() if spec in names or any(fnmatchcase(name, bare) for name in names)
-    )
+    bare, roles = package_name(spec), []
+    for role, facts in ROLES.items():
+        names = (*facts.usual_packages, *(site.values_in_use(facts.package) if facts.package else ()))
+        if spec in names or any(fnmatchcase(name, bare) for name in names):
+            roles.append(role)
+    return tuple(roles)
 
 
 def package_name(spec: str) -> str:

@@ -9,20 +9,20 @@ from typing import TypeVar
 from runbook.engine.change import Change
 from runbook.hosts.facts import Fact, Found, HostFacts, Unknown
 from runbook.hosts.facts.contained import ContainedProcess, contained_processes
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
-from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD, DockerInfo
+from runbook.hosts.facts.daemons import daemon_processes
+from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.files import FileText, PathStatus
 from runbook.hosts.facts.packages import InstalledPackage
 from runbook.hosts.facts.processes import ProcessDetails
 from runbook.hosts.facts.system import DaemonSupport, Platform, SupportLevel, support_for
 from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.site.roles import ROLE_OF_UNIT, ROLES
 
 Value = TypeVar("Value")
 
 MESOS, MARATHON, DOCKER = ("mesos-master", "mesos-slave"), ("marathon",), ("docker",)
 """The units of each package."""
 
-_PROCESSES = {**DAEMON_PROCESSES, "docker": (DAEMON_NAMES, DAEMON_WORD)}
 _NUMBERS = r"\d+\.\d+\.\d+"
 
 
@@ -84,7 +84,7 @@ def unpackaged(host: HostFacts, units: Iterable[str]) -> tuple[DaemonSupport, st
     under it. Raises FactUnknown.
     """
     for unit in units:
-        for process in daemon_processes(host, *_PROCESSES[unit]):
+        for process in daemon_processes(host, *ROLES[ROLE_OF_UNIT[unit]].process_patterns):
             if not _was_removed(host, unit):
                 return support_for(host.need(Platform()), is_packaged=False), _detect_daemon_version(
                     host, unit, process
@@ -99,7 +99,7 @@ def unpackaged(host: HostFacts, units: Iterable[str]) -> tuple[DaemonSupport, st
 
 def in_container(host: HostFacts, unit: str) -> ContainedProcess | None:
     """Return the daemon of a unit if it runs in a container instead. Raises FactUnknown."""
-    return next(iter(contained_processes(host, *_PROCESSES[unit])), None)
+    return next(iter(contained_processes(host, *ROLES[ROLE_OF_UNIT[unit]].process_patterns)), None)
 
 
 def _was_removed(host: HostFacts, name: str) -> bool:

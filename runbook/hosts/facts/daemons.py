@@ -11,20 +11,10 @@ from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.facts.logs import MatchingLines
 from runbook.hosts.facts.processes import Process, ProcessDetails, Processes
 from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.site.roles import ROLES, Role
 
 SANDBOX = "MESOS_SANDBOX"
 """A variable that Mesos gives to every task, and to its container."""
-
-DAEMON_PROCESSES = {
-    "zookeeper": ("java", ".*QuorumPeerMain"),
-    "mesos-master": ("(lt-)?mesos-master", ".*"),
-    "mesos-slave": ("(lt-)?mesos-(slave|agent)", ".*"),
-    "marathon": ("java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"),
-}
-"""`names` and `word` of `daemon_processes`, by the usual name of the daemon's unit.
-
-In the directory in which Mesos was built, libtool runs its programs with the prefix `lt-`.
-"""
 
 
 def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[ProcessDetails]:
@@ -34,6 +24,11 @@ def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[Proc
     """
     candidates = host.existing(map(Process, host.need(Processes()).named(names)))
     return [process for process in candidates if not process.in_container and is_daemon(process, names, word)]
+
+
+def own_processes(host: HostFacts, role: Role) -> list[ProcessDetails]:
+    """Return the daemons of a role that run on the host itself. Raises FactUnknown."""
+    return daemon_processes(host, *ROLES[role].process_patterns)
 
 
 def is_daemon(process: ProcessDetails, names: str, word: str) -> bool:

@@ -20,6 +20,7 @@ from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.facts.options import parse_options
 from runbook.hosts.facts.processes import ProcessDetails
 from runbook.secrets import mask
+from runbook.site.roles import ROLES
 
 T = TypeVar("T")
 Asked = TypeVar("Asked", bound=AnyFact)
@@ -39,8 +40,7 @@ IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {NOT_INSTALLED}; exit; 
 
 UNIT = "docker"
 SETTINGS = "/etc/docker/daemon.json"
-DAEMON_NAMES = "dockerd?(-current|-latest)?"
-DAEMON_WORD = "daemon|(.*/)?dockerd(-current|-latest)?"
+DAEMON_NAMES, DAEMON_WORD = ROLES["docker"].process_patterns
 """The argument that tells the daemon from a client: up to 1.11 both are the program `docker`."""
 
 

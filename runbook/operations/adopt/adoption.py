@@ -137,10 +137,8 @@ def _compare_with_hosts(draft: Draft, site: Site, readings: Mapping[str, AsFound
     """Compare `site` with the hosts, which fills `readings`. Yield differences, mistakes and skipped services."""
     skipped: dict[Role, list[str]] = {role: [] for role in ROLES}
     for host in draft.hosts:
-        is_hung = host.survey is not None and bool(host.survey.containers.problem)
         for role in host.roles:
-            needs_docker = role == "docker" or bool(ROLES[role].created_in)
-            if not host.allows(role, SupportLevel.CHANGE) or (is_hung and needs_docker):
+            if not host.allows(role, SupportLevel.CHANGE) or host.get_docker_problem(role):
                 skipped[role].append(host.name)
     titles: dict[str, list[str]] = {}
     for role in filter(skipped.get, ROLES):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from runbook.cluster.daemon import daemon_class
 from runbook.errors import RunbookError
 from runbook.hosts.facts.as_found import AsFound, FirstReading
 from runbook.operations.adopt.draft import ClusterHost, Draft, Location
@@ -13,12 +14,9 @@ from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.running import in_force
-from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.writing import is_satisfied
-from runbook.services.marathon.instances import steps as marathon
-from runbook.services.mesos.configuration import desired_master, desired_slave
 from runbook.services.mesos.wrapper import DEFAULT_PORTS, same_value
-from runbook.site import HostParameters, Role, Site
+from runbook.site import Role, Site
 from runbook.site.as_found import FLAGS, displaced, flag_entry, found_on, with_ports
 from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
@@ -52,7 +50,7 @@ def keep_flags(draft: Draft, site: Site) -> None:
         parameters = site.host(host.name)
         for role, flags in _list_running_flags(host):
             try:
-                desired = _build_desired_settings(site, parameters, role)
+                desired = daemon_class(role).build_own_flags(site, parameters)
             except RunbookError:  # a missing secret or an unknown address, which the comparison of the steps reports
                 continue
             flags = seen_from(site, parameters, flags)
@@ -117,14 +115,6 @@ def _list_running_flags(host: ClusterHost) -> Iterator[tuple[DaemonRole, Flags]]
         flags = host.daemon(role).flags
         if role in host.roles and flags is not None and flags.running:
             yield role, flags
-
-
-def _build_desired_settings(site: Site, host: HostParameters, role: DaemonRole) -> DesiredSettings:
-    if role == "mesos_master":
-        return desired_master(site, host)
-    if role == "mesos_slave":
-        return desired_slave(site, host, docker="docker" in host.roles)
-    return marathon.desired(site, host)
 
 
 def _get_running_value(flags: Flags, name: str) -> str | None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.hosts.facts import FactUnknown, HostFacts
@@ -19,6 +19,7 @@ from runbook.hosts.facts.files import text_of
 from runbook.services.registry.location import STORAGE, RegistrySettings, config_file
 from runbook.services.registry.replacement import DELETE_ENABLED, FILES, TLS, RegistryContainer
 from runbook.services.registry_web.steps import MANAGED
+from runbook.site.roles import Role
 from runbook.steps.container_drift import variables
 from runbook.steps.containers import TASK_PREFIX, ServiceContainer
 from runbook.steps.images import familiar, repository
@@ -32,19 +33,13 @@ Inspected = Mapping[str, Any]
 class ContainerSurvey:
     """The services among the containers of a host. `problem`: why a running Docker could not be read.
 
-    `registry` and `web_ui` are the sections `registry` and `registry_web`, with the tag of their `image`; None without
-    such a container. `registries`: the settings of all registries; the first is that of `registry`.
+    `sections`: `registry` and `registry_web` of the parameters, with the tag of their `image`, if there is such a
+    container. `registries`: the settings of all registries; the first is that of `registry`.
     """
 
-    registry: Parameters | None = None
-    web_ui: Parameters | None = None
+    sections: Mapping[Role, Parameters] = field(default_factory=dict)
     registries: tuple[RegistrySettings, ...] = ()
     problem: str = ""
-
-    @property
-    def has_docker(self) -> bool:
-        """Whether Docker runs a registry or its web UI."""
-        return self.registry is not None or self.web_ui is not None
 
     @classmethod
     def read(cls, host: HostFacts) -> ContainerSurvey:
@@ -57,7 +52,11 @@ class ContainerSurvey:
             containers = [details.inspected for details in host.existing(InspectedContainer(row.id) for row in rows)]
             registries = _find_registries(host, containers)
             settings = tuple(settings for _, settings in registries)
-            return cls(_build_registry_section(host, registries), _build_web_ui_section(host, containers), settings)
+            sections: dict[Role, Parameters | None] = {
+                "registry": _build_registry_section(host, registries),
+                "registry_web": _build_web_ui_section(host, containers),
+            }
+            return cls({role: section for role, section in sections.items() if section}, settings)
         except FactUnknown as error:
             return cls(problem=error.message)
 

@@ -7,16 +7,11 @@ declare or allow it would make that restart due.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from operator import attrgetter
 from typing import Any
 
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section
-from runbook.operations.adopt.survey import DaemonSurvey
 from runbook.secrets.recognition import may_hold_secret
-from runbook.services.common.daemon.foreign import foreign_flags
-from runbook.services.common.daemon.hiding import shown
-from runbook.services.zookeeper import settings as zookeeper
-from runbook.services.zookeeper.config import DIRECTORIES, foreign_properties, foreign_settings
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import why_refused
 from runbook.site.schema import SiteParameters
@@ -36,12 +31,13 @@ def declare(draft: Draft, role: DaemonRole) -> None:
     *place, field = DECLARED_IN[role][0].split(".")
     section = _ensure_section(draft.data, place)
     allowed = list(section.get(f"allowed_{field}", ()))
-    undeclared = {name for host in hosts for name in _list_undeclared_settings(draft, host, role, values[host.name])}
-    waiting = {name for host in hosts for name in _list_pending_settings(host, role)}
+    usual = attrgetter(".".join((*place, f"allowed_{field}")))(SiteParameters.model_construct())
+    peers = [host.of(role) for host in draft.hosts]
+    undeclared = {name for host in hosts for name in host.of(role).list_undeclared(values[host.name], usual, peers)}
+    waiting = {name for host in hosts for name in host.of(role).waiting}
     allowed += sorted(undeclared - waiting - set(allowed))
-    draft.findings += [_build_pending_warning(host, role) for host in hosts if _list_pending_settings(host, role)]
+    draft.findings += [_build_pending_warning(host, role) for host in hosts if host.of(role).waiting]
     if allowed:
-        usual = _get_default_allowed_settings() if role == "zookeeper" else ()
         section[f"allowed_{field}"] = [*usual, *allowed]
         draft.notes[(*place, f"allowed_{field}")] = _NOTE
     values = {host: {name: own[name] for name in sorted(own) if name not in allowed} for host, own in values.items()}
@@ -57,18 +53,8 @@ def _select_shared_settings(values: dict[str, Section]) -> Section:
     return {name: value for name, value in first.items() if all(own.get(name) == value for own in values.values())}
 
 
-def _list_pending_settings(host: ClusterHost, role: DaemonRole) -> tuple[str, ...]:
-    """Return the names of the settings without a parameter that are in a daemon's files, but not yet in its process."""
-    if role != "zookeeper":
-        return host.daemon(role).waiting
-    member = host.member
-    reported = member.report.flags if member.report else {}
-    written = foreign_settings(member.config, DIRECTORIES, member.config.servers)
-    return tuple(key for key, value in written.items() if value.isdecimal() and reported.get(key, value) != value)
-
-
 def _build_pending_warning(host: ClusterHost, role: DaemonRole) -> Finding:
-    evidence = f"{role}: the next start activates {', '.join(_list_pending_settings(host, role))}"
+    evidence = f"{role}: the next start activates {', '.join(host.of(role).waiting)}"
     hint = f"undo the edit on the host, or declare the value in {DECLARED_IN[role][0]} and read the plan"
     return Finding(host.name, "a setting is not in force", evidence, hint, Severity.WARNING)
 
@@ -80,50 +66,15 @@ def _ensure_section(data: Section, names: list[str]) -> Section:
     return data
 
 
-def _get_default_allowed_settings() -> tuple[str, ...]:
-    return SiteParameters.model_construct().zookeeper.allowed_settings
-
-
 def _select_declarable_values(host: ClusterHost, role: DaemonRole) -> dict[str, Any]:
     """Return a daemon's settings that a parameter file may declare. Paths in a container become the host's paths."""
-    found = zookeeper.declarable(host.member.config) if role == "zookeeper" else _collect_settings(host.daemon(role))
-    process, values = host.process(role), {}
-    for name, value in found.items():
-        if may_hold_secret(name, value) or name in _list_pending_settings(host, role):
+    daemon = host.of(role)
+    process, values = daemon.process, {}
+    for name, value in daemon.settings.items():
+        if may_hold_secret(name, value) or name in daemon.waiting:
             continue
         is_path = isinstance(value, str) and value.startswith("/")
         on_host = process.host_path(value) if process and is_path else value
         if on_host is not None and name not in _DESCRIBED and not why_refused(role, name, on_host):
             values[name] = on_host
     return values
-
-
-def _collect_settings(daemon: DaemonSurvey) -> dict[str, Any]:
-    """Return a daemon's `declarable` settings, plus the known, non-secret flags of a process that no unit started.
-
-    A variable is a flag only if the daemon reports it: an image may set others.
-    """
-    settings = {}
-    for flag in daemon.unfiled:
-        is_accepted = not flag.variable or daemon.reported.get(flag.name) == flag.value
-        if is_accepted and flag.is_known and shown(flag.value) == flag.value:
-            settings[flag.name] = flag.value
-    return {**settings, **daemon.declarable}
-
-
-def _list_undeclared_settings(
-    draft: Draft, host: ClusterHost, role: DaemonRole, declared: Mapping[str, Any]
-) -> Iterator[str]:
-    """Yield the names of the settings that `verify` would still report on a host with these `declared` values."""
-    if role == "docker":
-        yield from (key for key in host.daemon(role).keys if key not in declared)
-        return
-    if role != "zookeeper":
-        if flags := host.daemon(role).flags:
-            unfiled = (flag for flag in host.daemon(role).unfiled if flag.name not in declared)
-            yield from (flag.variable or flag.name for flag in (*foreign_flags(flags, frozenset(declared)), *unfiled))
-        return
-    member, known = host.member, (*_get_default_allowed_settings(), *declared)
-    servers = {key: line for other in draft.hosts for key, line in other.member.config.servers.items()}
-    yield from foreign_settings(member.config, known, servers)
-    yield from foreign_properties(member.command, _get_default_allowed_settings())

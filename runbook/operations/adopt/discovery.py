@@ -20,11 +20,12 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from runbook._util.concurrency import run_concurrently
+from runbook.cluster.daemon import DAEMON_ROLES
 from runbook.engine.hosts import Hosts
 from runbook.hosts.ssh import routes
 from runbook.operations.adopt.listing import ListedDaemon, read_lists
 from runbook.operations.adopt.protection import protected
-from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
+from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import (
     DaemonSurvey,
     HostSurvey,
@@ -36,11 +37,11 @@ from runbook.operations.adopt.survey import (
 )
 from runbook.services.common.machines import is_numeric, is_relative, normal, owners, without_port
 from runbook.site import ROLES, Role, Site
+from runbook.site.roles import CLUSTER_ROLES
 from runbook.site.ssh_config import SshConfig, portable, read_config
 from runbook.site.values import Address
 
 _ADDRESS: TypeAdapter[str] = TypeAdapter(Address)
-ALL = tuple(role for role in ROLES if role != "registry_web")
 _ASKED_AT_ONCE = 16
 DEFAULT_PATH = "/marathon"
 """The path of Marathon's state if its flag `zk` is not set."""
@@ -104,12 +105,12 @@ class Access:
         return {name: value for name, value in values.items() if value is not None and name not in self.inherited}
 
     def site(self, addresses: Sequence[str], **sections: object) -> Site:
-        """Return a preliminary site with hosts at these addresses, which have all roles.
+        """Return a preliminary site with hosts at these addresses, which all have every daemon.
 
         Raises ParameterError for an invalid address, user or reference.
         """
         hosts = [
-            {"name": name, "address": address, "roles": [role for role in ALL if role != "registry" or not position]}
+            {"name": name, "address": address, "roles": DAEMON_ROLES if position else (*DAEMON_ROLES, "registry")}
             | self.of_host(address)
             for position, (name, address) in enumerate(zip(unique_names(addresses), addresses, strict=True))
         ]
@@ -181,7 +182,7 @@ class Discovery:
         if role == "zookeeper":
             urls = (host.ensemble[0] for host in with_url(self.surveys) if host.ensemble)
             ports = [*(ListedDaemon.at(members[0]).port for members in urls), *ports]
-        return Counter(filter(None, ports or USUAL_PORTS[role][:1])).most_common(1)[0][0]
+        return Counter(filter(None, ports or ROLES[role].usual_ports[:1])).most_common(1)[0][0]
 
     def host(self, address: str) -> HostSurvey | None:
         """Return the survey of the host with this address or name."""
@@ -407,7 +408,7 @@ def _ask_services(discovery: Discovery, access: Access) -> None:
 
 def _ask_daemons(discovery: Discovery, access: Access) -> None:
     """Ask each listed or running daemon for its version and flags, even without SSH. Set `discovery.reports`."""
-    questions = [(key, role, *place) for role in USUAL_PORTS for key, place in discovery.daemons(role).items()]
+    questions = [(key, role, *place) for role in CLUSTER_ROLES for key, place in discovery.daemons(role).items()]
     if not questions:
         return
     site = services_site(discovery, access)

@@ -13,7 +13,7 @@ from runbook.hosts.facts.system import DaemonSupport, SupportLevel, support_for
 from runbook.operations.adopt.discovery import Discovery, is_address, members, unique_names
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.reports import DaemonAnswer
-from runbook.operations.adopt.survey import UNITS, DaemonSurvey, HostSurvey
+from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.versions import version_numbers
 from runbook.site import ROLES, Role
@@ -42,7 +42,7 @@ class ClusterHost:
 
     def daemon(self, role: Role) -> DaemonSurvey:
         """Return the survey of the host's master, slave, Marathon or Docker, merged with that daemon's API answer."""
-        daemon = self.survey.daemon(UNITS[role]) if self.survey else DaemonSurvey()
+        daemon = self.survey.daemon(ROLES[role].unit) if self.survey else DaemonSurvey()
         return daemon.reporting(self.reports[role]) if role in self.reports else daemon
 
     @property
@@ -51,19 +51,21 @@ class ClusterHost:
         member = self.survey.member if self.survey else MemberSurvey()
         return member.reporting(self.reports["zookeeper"]) if "zookeeper" in self.reports else member
 
-    def process(self, role: Role) -> DaemonProcess | None:
-        """Return the process of a role's daemon, if it was found."""
-        if role == "zookeeper":
-            return self.member.process
-        return self.daemon(role).process if role in UNITS else None
+    def of(self, role: Role) -> DaemonSurvey | MemberSurvey:
+        """Return the daemon of any role, merged with its answer."""
+        return self.member if role == "zookeeper" else self.daemon(role)
+
+    def get_docker_problem(self, role: Role) -> str:
+        """Return why Docker could not be read, if the role is Docker or one of its containers."""
+        needs_docker = role == "docker" or ROLES[role].created_in
+        return self.survey.containers.problem if self.survey and needs_docker else ""
 
     def package_version(self, role: Role) -> str | None:
         """Return the version of the package from which a daemon comes; None if it is not known to come from one."""
-        if self.survey is None or role not in UNITS:
+        if self.survey is None:
             return None
-        if role == "docker":
-            return self.survey.docker[1] if self.survey.docker else None
-        version, daemon = self.survey.packages.get(UNITS[role].partition("-")[0]), self.daemon(role)
+        versions = {**self.survey.packages, "docker": self.survey.docker[1] if self.survey.docker else None}
+        version, daemon = versions.get(ROLES[role].software), self.daemon(role)
         if version is None or (daemon.process and daemon.process.container):
             return None
         reported = version_numbers(daemon.report.version) if daemon.report else ()
@@ -78,21 +80,11 @@ class ClusterHost:
         """Return what the runbook can do for a role here; None if the host does not show how its daemon runs."""
         if self.survey is None or self.survey.platform is None:
             return None
-        platform, process = self.survey.platform, self.process(role)
-        if role != "zookeeper" and role not in UNITS:
-            return support_for(platform)
-        daemon = self.member if role == "zookeeper" else self.daemon(role)
-        if process is None:
+        platform, daemon = self.survey.platform, self.of(role)
+        if daemon.process is None:
             is_hidden = daemon.problem or (daemon.report and not daemon.report.problem)
             return None if is_hidden else support_for(platform, container=self.survey.down.get(role, ""))
-        if role == "zookeeper":  # zkServer.sh needs no unit and no package
-            support = support_for(platform, container=process.container)
-            is_identifiable = process.unit or self.member.pid_dir or self.member.problem
-            obstacle = "" if is_identifiable else "no unit started it, and no pid file names it"
-        else:
-            is_packaged, has_unit = self.package_version(role) is not None, bool(process.unit)
-            support = support_for(platform, container=process.container, has_unit=has_unit, is_packaged=is_packaged)
-            obstacle = "" if process.unit == UNITS[role] else f"its unit is not {UNITS[role]}.service"
+        support, obstacle = daemon.judge_process(platform, ROLES[role].unit, self.package_version(role) is not None)
         if obstacle and support.level > SupportLevel.READ:
             return replace(support_for(platform, has_unit=False), cause=obstacle)
         return support
@@ -271,22 +263,19 @@ def _omit_refused_roles(hosts: list[ClusterHost]) -> list[ClusterHost]:
 
 
 def _detect_roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Iterator[Role]:
-    """Yield the roles that run on a host or that the cluster lists for it. An unsurveyed slave also gets docker."""
+    """Return the roles that run on a host or that the cluster lists for it. An unsurveyed slave also gets docker."""
     if survey is None:
-        announced = discovery.announced.get(address, set())
-        yield from (role for role in ROLES if role in announced or (role == "docker" and "mesos_slave" in announced))
-        return
-    listed = discovery.listed_roles(survey)
-    # A ZooKeeper that runs alone beside the ensemble is no member: with the role, a rollout would make it one.
-    is_member = survey.runs("zookeeper") and len(survey.servers) > 1
-    runs: dict[Role, bool] = {
-        **{role: survey.runs(role) for role in UNITS},
-        "zookeeper": is_member,
-        "docker": survey.runs("docker") or survey.containers.has_docker,
-        "registry": survey.containers.registry is not None,
-        "registry_web": survey.containers.web_ui is not None,
-    }
-    yield from (role for role in ROLES if runs[role] or role in listed)
+        roles = set(discovery.announced.get(address, ()))
+        has_docker = "mesos_slave" in roles
+    else:
+        roles = {*filter(survey.runs, ROLES), *survey.containers.sections}
+        if len(survey.servers) <= 1:  # it runs alone beside the ensemble: with the role, a rollout would make it join
+            roles.discard("zookeeper")
+        roles |= discovery.listed_roles(survey)
+        has_docker = bool(survey.containers.sections)
+    if has_docker:
+        roles.add("docker")
+    return filter(roles.__contains__, ROLES)
 
 
 def needs_allow_even(members: int) -> bool:

@@ -13,7 +13,6 @@ from runbook.hosts.facts.system import DaemonSupport, SupportLevel
 from runbook.operations.adopt.discovery import Discovery, is_address
 from runbook.operations.adopt.draft import ClusterHost, Draft
 from runbook.operations.adopt.mysql import has_mysql_data, mysql_id
-from runbook.operations.adopt.survey import UNITS
 from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.operations.adopt.writing import WIDTH
 from runbook.secrets import mask
@@ -22,6 +21,7 @@ from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import docker_of, image_of
 from runbook.services.registry.as_app import is_registry
 from runbook.site import ROLES, Role, Site
+from runbook.site.roles import CLUSTER_ROLES
 from runbook.views.tables import Table
 
 UNKNOWN = "unknown"
@@ -64,7 +64,7 @@ class ServiceInventory:
     @property
     def can_verify(self) -> bool:
         """Whether `verify` can compare ZooKeeper, Mesos or Marathon on any host."""
-        daemons = (row for row in self.rows if row.service == "zookeeper" or row.service in UNITS.keys() - {"docker"})
+        daemons = (row for row in self.rows if row.service in CLUSTER_ROLES)
         return any(row.support and row.support.level >= SupportLevel.CHANGE for row in daemons)
 
     def _merge_rows(self) -> list[FoundService]:
@@ -128,19 +128,14 @@ def _list_host_rows(discovery: Discovery, host: ClusterHost) -> Iterator[FoundSe
     for role, facts in ROLES.items():
         if role in host.roles or role in host.omitted:
             yield _build_container_row(host, role) if facts.created_in else _build_daemon_row(host, role)
-        elif not facts.created_in and role not in discovery.asked and (problem := _get_read_problem(host, role)):
+        elif not facts.created_in and role not in discovery.asked and (problem := host.of(role).problem):
             yield FoundService(host.name, role, UNKNOWN, unasked=_join_causes([f"whether it runs: {problem}"]))
-
-
-def _get_read_problem(host: ClusterHost, role: Role) -> str:
-    return host.member.problem if role == "zookeeper" else host.daemon(role).problem
 
 
 def _build_daemon_row(host: ClusterHost, role: Role) -> FoundService:
     """Return the row of a role's daemon: its version, what started it, and what could not be asked."""
-    process = host.process(role)
-    report = host.reports.get(role)
-    problem = _get_read_problem(host, role)
+    daemon = host.of(role)
+    process, report, problem = daemon.process, host.reports.get(role), daemon.problem
     if process is None and host.survey is None:
         problem = "SSH did not reach the host"
     elif process is None and not problem and report and not report.problem:
@@ -148,10 +143,9 @@ def _build_daemon_row(host: ClusterHost, role: Role) -> FoundService:
     unasked = [f"its process and files: {problem}"] if problem else []
     if report and report.problem:
         unasked.append(f"its API: {report.problem}")
-    if role == "docker" and host.survey and not problem:
-        unasked.append(host.survey.containers.problem)
-    if role != "zookeeper":
-        unasked += host.daemon(role).undetermined[:1]
+    if not problem:
+        unasked.append(host.get_docker_problem(role))
+    unasked += daemon.undetermined[:1]
     started_by = _describe_starter(host, role, problem)
     version = _append_omission(host, role, host.version(role) or UNKNOWN)
     return FoundService(host.name, role, version, started_by, _join_causes(unasked), host.support(role))
@@ -159,7 +153,7 @@ def _build_daemon_row(host: ClusterHost, role: Role) -> FoundService:
 
 def _describe_starter(host: ClusterHost, role: Role, problem: str) -> str:
     """Return the unit or container that started a role's daemon. `problem`: why its process could not be read."""
-    process = host.process(role)
+    process = host.of(role).process
     if process is not None:
         if process.container:
             return f"container {process.container}"
@@ -174,8 +168,7 @@ def _describe_starter(host: ClusterHost, role: Role, problem: str) -> str:
 def _build_container_row(host: ClusterHost, role: Role) -> FoundService:
     """Return the row of a host's registry or web UI, with its image and container."""
     assert host.survey is not None
-    containers = host.survey.containers
-    section = (containers.registry if role == "registry" else containers.web_ui) or {}
+    section = host.survey.containers.sections[role]
     found = _append_omission(host, role, section["image"])
     return FoundService(host.name, role, found, f"container {section['container']}", support=host.support(role))
 

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.hosts.facts.contained import ContainedProcess
 from runbook.hosts.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
 from runbook.hosts.facts.processes import ProcessDetails
+from runbook.hosts.facts.system import DaemonSupport, HostPlatform, support_for
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.services.common.daemon.launch import DaemonProcess
-from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper import settings as zookeeper
+from runbook.services.zookeeper.config import DIRECTORIES, ServerLine, ZooCfg, foreign_properties, foreign_settings
 from runbook.services.zookeeper.member import ConfigFiles, server_processes, unit_of
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.steps.installing import in_container
@@ -36,7 +39,7 @@ class MemberSurvey:
     """A ZooKeeper. `pid` is 0 if none runs, and each text is empty if the host does not show it.
 
     config: zoo.cfg with its dynamic file. homes: the directories that have bin/zkServer.sh. problem: why the host
-    does not show it. report: its own answer, if it was asked.
+    does not show it. report: its own answer, if it was asked. It answers the same questions as a `DaemonSurvey`.
     """
 
     pid: int = 0
@@ -51,11 +54,53 @@ class MemberSurvey:
     process: DaemonProcess | None = None
     problem: str = ""
     report: DaemonAnswer | None = None
+    undetermined: tuple[str, ...] = ()
 
     @property
     def running(self) -> bool:
         """Whether the member has a process, or answers over the network."""
         return bool(self.pid or (self.report and not self.report.problem))
+
+    @property
+    def is_installed(self) -> bool:
+        """Whether the survey has found the program on the host itself."""
+        return bool(self.homes)
+
+    @property
+    def servers(self) -> Mapping[int, ServerLine]:
+        """The members in zoo.cfg, by id."""
+        lines = self.config.servers.items()
+        return {int(key.partition(".")[2]): server for key, line in lines if (server := ServerLine.parse(line))}
+
+    @property
+    def waiting(self) -> tuple[str, ...]:
+        """The keys without a parameter whose value is in zoo.cfg, but not yet in the process."""
+        reported = self.report.flags if self.report else {}
+        written = foreign_settings(self.config, DIRECTORIES, self.config.servers)
+        return tuple(key for key, value in written.items() if value.isdecimal() and reported.get(key, value) != value)
+
+    @property
+    def settings(self) -> Mapping[str, Any]:
+        """The settings without a parameter that `settings` may have."""
+        return zookeeper.declarable(self.config)
+
+    def list_undeclared(self, declared: Collection[str], usual: Sequence[str], peers: Sequence[Any]) -> Iterator[str]:
+        """Yield the settings that `verify` reports despite `declared` and the `usual` allowed ones."""
+        servers = {key: line for peer in peers for key, line in peer.config.servers.items()}
+        yield from foreign_settings(self.config, (*usual, *declared), servers)
+        yield from foreign_properties(self.command, usual)
+
+    def get_port(self, _name: str) -> str | None:
+        """Return the port for clients in zoo.cfg, if it has one."""
+        in_lines = (str(server.client_port) for server in self.servers.values() if server.client_port)
+        return self.config.values.get("clientPort") or next(in_lines, None)
+
+    def judge_process(self, platform: HostPlatform, _unit: str, _is_packaged: bool) -> tuple[DaemonSupport, str]:
+        """Return the support for its process, and what prevents a change. zkServer.sh needs no unit and no package."""
+        assert self.process is not None
+        is_identifiable = self.process.unit or self.pid_dir or self.problem
+        obstacle = "" if is_identifiable else "no unit started it, and no pid file names it"
+        return support_for(platform, container=self.process.container), obstacle
 
     def reporting(self, report: DaemonAnswer) -> MemberSurvey:
         """Return a copy with the member's network answer, which replaces a zoo.cfg that was not read."""

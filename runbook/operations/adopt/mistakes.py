@@ -36,12 +36,12 @@ def _find_mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             hint = "remove mesos_slave.work_dir from as_found, and apply; that ends the slave's tasks"
             yield host, "3.2: the slave has no work_dir", evidence, hint
     for host, survey in draft.having("registry").items():
-        if not (survey.containers.registry or {}).get("delete_enabled"):
+        if not survey.containers.sections.get("registry", {}).get("delete_enabled"):
             evidence = "REGISTRY_STORAGE_DELETE_ENABLED is not true"
             hint = "set registry.delete_enabled: true, and run chapter 7"
             yield host, "7.3: the registry refuses deletions", evidence, hint
     for host, survey in draft.having("registry_web").items():
-        name = (survey.containers.web_ui or {}).get("container", "")
+        name = survey.containers.sections.get("registry_web", {}).get("container", "")
         if containers.is_generated(name):
             hint = "set registry_web.container to another name, and run chapter 8"
             yield host, "8.2: the web UI has a generated name", name, hint

@@ -199,7 +199,7 @@ def _add_registry_sections(draft: Draft) -> dict[str, str]:
     roles: tuple[Role, ...] = ("registry", "registry_web")
     for role in roles:
         for survey in draft.having(role).values():
-            section = survey.containers.registry if role == "registry" else survey.containers.web_ui
+            section = survey.containers.sections.get(role)
             if role not in draft.data and section:
                 draft.data[role] = dict(section)
                 images[role] = draft.data[role].pop("image")

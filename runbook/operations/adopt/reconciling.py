@@ -6,9 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from runbook.operations.adopt.discovery import Discovery
 from runbook.operations.adopt.draft import ClusterHost
-from runbook.operations.adopt.survey import UNITS, HostSurvey
+from runbook.operations.adopt.survey import HostSurvey
 from runbook.services.mesos.flags import MASTER
 from runbook.site import Role
+from runbook.site.roles import ROLES
 from runbook.views.findings import Finding, Severity
 
 _LISTS: dict[Role, str] = {
@@ -46,14 +47,13 @@ def _compare_roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) 
     for role, title in _LISTS.items():
         report = host.reports.get(role)
         answers = report is not None and not report.problem
-        problem = survey.member.problem if role == "zookeeper" else survey.daemon(UNITS[role]).problem
-        if role in listed and not (survey.runs(role) or answers or problem):
+        if role in listed and not (survey.runs(role) or answers or survey.of(role).problem):
             evidence = f"it is among {title}, but no such daemon was found running on it"
             yield Finding(
                 host.name, _DIFFERS, evidence, f"start the daemon, or remove the host's role {role} in `hosts`"
             )
         elif role in discovery.asked and role not in listed and survey.runs(role):
-            evidence = f"it runs {UNITS.get(role, role)}, but is not among {title}"
+            evidence = f"it runs {ROLES[role].unit}, but is not among {title}"
             hint = f"see the daemon's log; give the host the role {role} only if the daemon belongs to this cluster"
             yield Finding(host.name, _DIFFERS, evidence, hint)
 

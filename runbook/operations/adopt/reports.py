@@ -16,14 +16,6 @@ from runbook.services.mesos.client import MesosMaster, MesosSlave
 from runbook.services.zookeeper.client import four_letter_word, parse_srvr
 from runbook.site import Role, Site
 
-USUAL_PORTS: Mapping[Role, tuple[int, ...]] = {
-    "zookeeper": (2181,),
-    "mesos_master": (5050, 8150),
-    "mesos_slave": (5051,),
-    "marathon": (8080,),
-}
-"""The default ports of the programs, and that of the 2016 guide's masters."""
-
 
 @dataclass(frozen=True)
 class DaemonAnswer:
@@ -50,28 +42,34 @@ class DaemonAnswer:
 
 def _ask_daemon(site: Site, role: Role, address: str, port: int) -> DaemonAnswer:
     """Return the version and the flags that a role's daemon reports at an address. Raises ServiceError."""
-    if role == "zookeeper":
-        return _ask_zookeeper_member(address, port)
-    if role == "marathon":
-        with marathon_at(site, [f"{address}:{site.marathon.https_port or port}"]) as marathon:
-            info = marathon.info()
-        urls = {
-            "master": (info.get("marathon_config") or {}).get("master"),
-            "zk": (info.get("zookeeper_config") or {}).get("zk"),
-        }
-        flags = {name: str(url) for name, url in urls.items() if url}
-        return DaemonAnswer(str(info["version"]), flags | {"http_port": str(port)})
+    return _ASKS[role](site, address, port)
+
+
+def _ask_marathon(site: Site, address: str, port: int) -> DaemonAnswer:
+    with marathon_at(site, [f"{address}:{site.marathon.https_port or port}"]) as marathon:
+        info = marathon.info()
+    urls = {
+        "master": (info.get("marathon_config") or {}).get("master"),
+        "zk": (info.get("zookeeper_config") or {}).get("zk"),
+    }
+    flags = {name: str(url) for name, url in urls.items() if url}
+    return DaemonAnswer(str(info["version"]), flags | {"http_port": str(port)})
+
+
+def _ask_master(site: Site, address: str, port: int) -> DaemonAnswer:
     protection = Protection.of_mesos(site)
-    url = protection.url(f"{address}:{port}")
-    if role == "mesos_master":
-        with MesosMaster(url, protection=protection) as master:
-            return DaemonAnswer(master.view().version, master.flags())
-    with MesosSlave(url, protection=protection) as slave:
+    with MesosMaster(protection.url(f"{address}:{port}"), protection=protection) as master:
+        return DaemonAnswer(master.view().version, master.flags())
+
+
+def _ask_slave(site: Site, address: str, port: int) -> DaemonAnswer:
+    protection = Protection.of_mesos(site)
+    with MesosSlave(protection.url(f"{address}:{port}"), protection=protection) as slave:
         state = slave.state()
     return DaemonAnswer(state.get("version", ""), state["flags"])
 
 
-def _ask_zookeeper_member(address: str, port: int) -> DaemonAnswer:
+def _ask_member(_site: Site, address: str, port: int) -> DaemonAnswer:
     """Return a member's version from `srvr`, and its settings from `conf` if that is allowed. Raises ServiceError."""
     version = parse_srvr(four_letter_word(address, port, "srvr")).version
     lines = []
@@ -79,6 +77,9 @@ def _ask_zookeeper_member(address: str, port: int) -> DaemonAnswer:
         lines = four_letter_word(address, port, "conf").splitlines()
     settings = dict(line.split("=", 1) for line in lines if "=" in line)
     return DaemonAnswer(version, settings | {"clientPort": str(port)})
+
+
+_ASKS = {"zookeeper": _ask_member, "mesos_master": _ask_master, "mesos_slave": _ask_slave, "marathon": _ask_marathon}
 
 
 def marathon_at(site: Site, addresses: Iterable[str]) -> Marathon:

@@ -7,7 +7,7 @@ that cannot be read is noted with its cause, and costs no other part.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -22,17 +22,19 @@ from runbook.hosts.facts.files import FileDigest, matching_files, text_of
 from runbook.hosts.facts.listeners import ListeningSockets
 from runbook.hosts.facts.packages import InstalledPackage, RpmFile
 from runbook.hosts.facts.processes import Processes
-from runbook.hosts.facts.system import HostPlatform, Platform, Uname
+from runbook.hosts.facts.system import DaemonSupport, HostPlatform, Platform, Uname, support_for
 from runbook.hosts.facts.units import Unit
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.operations.adopt.containers import ContainerSurvey
 from runbook.operations.adopt.member import MemberSurvey
-from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
+from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.overview.leftovers import rsyslog_rules
-from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers
+from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.desired import declarable
 from runbook.services.common.daemon.flag_source import ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.foreign import foreign_flags
+from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.daemon.running import waiting_flags
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
@@ -48,19 +50,13 @@ from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.zookeeper.config import ServerLine
 from runbook.site import Role, Site
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps.installing import from_packages
 
 Part = TypeVar("Part")
 
 PACKAGES = ("mesos", "marathon")
 """The packages whose versions are read, besides that of Docker."""
-UNITS: Mapping[Role, str] = {
-    "mesos_master": MASTER,
-    "mesos_slave": SLAVE,
-    "marathon": marathon.PROGRAM,
-    "docker": UNIT,
-}
-"""The key of each role's daemon in `HostSurvey.daemons`."""
 _LEADER_FLAGS = {MASTER: "zk", SLAVE: "master", marathon.PROGRAM: "master"}
 
 
@@ -84,6 +80,7 @@ class DaemonSurvey:
     waiting: tuple[str, ...] = ()
     waiting_drop_ins: tuple[str, ...] = ()
     keys: tuple[str, ...] = ()
+    is_installed = False  # the survey does not look for its program
 
     @classmethod
     def read(cls, step: PackagedDaemon, host: HostFacts) -> DaemonSurvey:
@@ -126,6 +123,34 @@ class DaemonSurvey:
         return [flag for flag in self.flags.running.values() if flag.is_flag and flag.name not in self.flags.source.own]
 
     @property
+    def settings(self) -> Mapping[str, Any]:
+        """The `declarable` settings, and the known, non-secret flags of a process that no unit started.
+
+        A variable is a flag only if the daemon reports it: an image may set others.
+        """
+        settings = {}
+        for flag in self.unfiled:
+            is_accepted = not flag.variable or self.reported.get(flag.name) == flag.value
+            if is_accepted and flag.is_known and shown(flag.value) == flag.value:
+                settings[flag.name] = flag.value
+        return {**settings, **self.declarable}
+
+    def list_undeclared(self, declared: Collection[str], _usual: Sequence[str], _peers: Sequence[Any]) -> Iterator[str]:
+        """Yield the settings that `verify` reports despite `declared`."""
+        yield from (key for key in self.keys if key not in declared)
+        if self.flags:
+            unfiled = (flag for flag in self.unfiled if flag.name not in declared)
+            for flag in (*foreign_flags(self.flags, frozenset(declared)), *unfiled):
+                yield flag.variable or flag.name
+
+    def judge_process(self, platform: HostPlatform, unit: str, is_packaged: bool) -> tuple[DaemonSupport, str]:
+        """Return the support for its process, and what prevents a change. `unit` is the one that steps control."""
+        assert self.process is not None
+        container, own = self.process.container, self.process.unit
+        support = support_for(platform, container=container, has_unit=bool(own), is_packaged=is_packaged)
+        return support, "" if own == unit else f"its unit is not {unit}.service"
+
+    @property
     def reported(self) -> Mapping[str, str]:
         """The flags in the daemon's API answer; empty if it gave none."""
         return self.report.flags if self.report else {}
@@ -153,6 +178,10 @@ class DaemonSurvey:
                 except StepFailed as error:
                     causes.append(error.message)
         return causes
+
+    def get_port(self, name: str) -> str | None:
+        """Return the port for clients, which the flag `name` sets; None if it is not set."""
+        return self.flag(name)
 
     def port(self, name: str, default: int) -> str:
         """Return the value of a flag for a port; for a container, the port of the host that leads to it."""
@@ -208,7 +237,7 @@ class HostSurvey:
     def read(cls, site: Site, login: str, host: HostFacts) -> HostSurvey:
         """Read a host. `site` is preliminary. Raises errors of the connection, and StepFailed if it shows nothing."""
         first = [Platform(), ListeningSockets(), Processes(), *map(InstalledPackage, PACKAGES)]
-        host.load([*MACHINE_FACTS, *first, *map(Unit, UNITS.values())])
+        host.load([*MACHINE_FACTS, *first, *(Unit(facts.unit) for facts in ROLES.values() if facts.package)])
         if isinstance(host[Processes()], Unknown):
             host.need(Uname())
         unread: dict[str, str] = {}
@@ -265,24 +294,21 @@ class HostSurvey:
 
     def _find_down_containers(self, site: Site, host: HostFacts) -> dict[Role, str]:
         """Ask Docker for containers of the daemons that do not run on this host. Return their names by role."""
-        roles = [role for role in PROGRAMS if not (self.runs(role) or (role == "zookeeper" and self.member.homes))]
+        roles = [role for role in CLUSTER_ROLES if not (self.runs(role) or self.of(role).is_installed)]
         return {role: container.name for role, container in daemon_containers(site, host, roles).items()}
 
     def probed(self, site: Site) -> HostSurvey:
         """Probe the usual ports of the daemons without a process. Return a copy that includes those that answer."""
-        daemons, member = dict(self.daemons), self.member
-        for role, ports in USUAL_PORTS.items():
-            for port in ports:
-                if self.runs(role) or (self.ports is not None and port not in self.ports):
-                    continue
-                report = DaemonAnswer.ask(site, role, [self.login], port)
-                if report.problem:
-                    continue
-                if role == "zookeeper":
-                    member = member.reporting(report)
-                else:
-                    daemons[UNITS[role]] = self.daemon(UNITS[role]).reporting(report)
-        return replace(self, daemons=daemons, member=member)
+        reports = {}
+        for role, facts in ROLES.items():
+            for port in () if self.runs(role) else facts.usual_ports:
+                if self.ports is None or port in self.ports:
+                    report = DaemonAnswer.ask(site, role, [self.login], port)
+                    if not report.problem:
+                        reports[facts.unit] = report
+        member = self.member.reporting(reports.pop("zookeeper")) if "zookeeper" in reports else self.member
+        daemons = {unit: self.daemon(unit).reporting(report) for unit, report in reports.items()}
+        return replace(self, daemons={**self.daemons, **daemons}, member=member)
 
     @property
     def problems(self) -> list[str]:
@@ -293,6 +319,10 @@ class HostSurvey:
     def daemon(self, name: str) -> DaemonSurvey:
         """Return a daemon by the name of its unit."""
         return self.daemons.get(name, DaemonSurvey())
+
+    def of(self, role: Role) -> DaemonSurvey | MemberSurvey:
+        """Return the daemon of a role. That of a role in a container does not run."""
+        return self.member if role == "zookeeper" else self.daemon(ROLES[role].unit)
 
     def has(self, address: str) -> bool:
         """Return whether an address or name that was read on this host means the host itself."""
@@ -306,29 +336,24 @@ class HostSurvey:
 
     def runs(self, role: Role) -> bool:
         """Return whether the daemon of a role runs. The roles that are containers have none."""
-        return self.member.running if role == "zookeeper" else self.daemon(UNITS.get(role, "")).running
+        return self.of(role).running
 
     def port(self, role: Role) -> int:
         """Return the port of the host at which the daemon of a role serves clients."""
-        usual = USUAL_PORTS[role][0]
-        if role == "zookeeper":
-            in_lines = (str(server.client_port) for server in self.servers.values() if server.client_port)
-            own = self.member.config.values.get("clientPort") or next(in_lines, str(usual))
-            port = host_port(self.member.process, own)
-        else:
-            port = self.daemon(UNITS[role]).port("http_port" if role == "marathon" else "port", usual)
-        return number(port) or usual
+        daemon, facts = self.of(role), ROLES[role]
+        flag = facts.ports[0].rpartition(".")[2]  # the parameter has the name of the flag
+        usual = facts.usual_ports[0]
+        return number(host_port(daemon.process, daemon.get_port(flag) or str(usual))) or usual
 
     def reached_at(self, role: Role, port: int) -> int:
         """Return the host's port that leads to the `port` which a role's daemon announces, perhaps in a container."""
-        process = self.member.process if role == "zookeeper" else self.daemon(UNITS[role]).process
+        process = self.of(role).process
         return process.host_port(port) if process else port
 
     @cached_property
     def servers(self) -> Mapping[int, ServerLine]:
         """The members in the host's zoo.cfg, by id."""
-        lines = self.member.config.servers.items()
-        return {int(key.partition(".")[2]): server for key, line in lines if (server := ServerLine.parse(line))}
+        return self.member.servers
 
     @cached_property
     def leader_flags(self) -> tuple[str, ...]:

@@ -46,13 +46,13 @@ def mounted_settings(host: HostFacts, container: DaemonContainer) -> Iterator[st
 
 def _read_zookeeper_files(host: HostFacts, container: DaemonContainer) -> list[HostFile]:
     """Return a ZooKeeper container's zoo.cfg, myid, dynamic configuration, and other files of its conf directory."""
-    if container.zoo_cfg is None or container.process is None:
+    if container.config_file is None or container.process is None:
         return []
-    directory = posixpath.dirname(container.zoo_cfg)
-    paths = [container.zoo_cfg]
-    if data_dir := container.zookeeper_setting(host, "dataDir"):
+    directory = posixpath.dirname(container.config_file)
+    paths = [container.config_file]
+    if data_dir := container.read_setting(host, "dataDir"):
         paths.append(container.process.inside(f"{data_dir}/myid"))
-    if dynamic := container.zookeeper_setting(host, "dynamicConfigFile"):
+    if dynamic := container.read_setting(host, "dynamicConfigFile"):
         paths.append(container.process.inside(dynamic))
     beside = host.value(FileTree(directory)) if re.search("conf[^/]*$|zookeeper$", directory) else None
     return [*host.existing(map(FileText, paths)), *(beside or ())]

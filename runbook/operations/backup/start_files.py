@@ -62,8 +62,7 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     try:
         for container in daemon_containers(hosts.site, facts, host.roles).values():
             definitions[container.program] = definition(facts, container)
-            if container.role == "zookeeper" and container.process is None:
-                lack = f"{container}, so its zoo.cfg cannot be read"
+            lack = container.lack or lack
             starters = NamedFiles(facts, ".*/docker")
             starters.follow(container.starters(facts))
             paths.update(mounted_settings(facts, container), starters.files)

@@ -20,9 +20,9 @@ from runbook.services.common.daemon.containers import DaemonContainer, daemon_co
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.deployments import instance_url
 from runbook.services.mesos.client import master_url, slave_url
-from runbook.services.mesos.flags import directories
-from runbook.services.mesos.steps import ROLES
+from runbook.services.mesos.flags import MASTER, SLAVE, directories
 from runbook.site import HostParameters, Site
+from runbook.site.roles import ROLE_OF_UNIT
 
 
 @dataclass(frozen=True)
@@ -58,13 +58,13 @@ def log_directories(hosts: Hosts, host: HostParameters) -> dict[str, str]:
     """
     paths: dict[str, str] = {}
     facts = hosts.reading(host.name)
-    for program in (program for program, role in ROLES.items() if role in host.roles):
+    for program in (program for program in (MASTER, SLAVE) if ROLE_OF_UNIT[program] in host.roles):
         try:
             (path,) = directories(hosts.site, program, "log_dir").on(facts)
         except RunbookError:
             break
         if path not in (hosts.site.on(host).mesos.master.log_dir, *paths.values()):
-            paths[f"{ROLES[program]}_logs"] = path
+            paths[f"{ROLE_OF_UNIT[program]}_logs"] = path
     return paths
 
 
@@ -81,8 +81,8 @@ def container_variables(containers: Sequence[DaemonContainer]) -> dict[str, str]
     """Return the sources' variables for daemons in these containers: their names, and ZooKeeper's conf directory."""
     values = {"daemons": " ".join(f"{container.program}:{container.name}" for container in containers)}
     for container in containers:
-        if container.zoo_cfg:
-            values["zookeeper_conf"] = posixpath.dirname(container.zoo_cfg)
+        if container.config_file:
+            values["zookeeper_conf"] = posixpath.dirname(container.config_file)
     return values
 
 

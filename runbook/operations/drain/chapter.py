@@ -28,7 +28,7 @@ from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers
+from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.systems import require_systemd
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.deployments import DEADLINE
@@ -41,6 +41,7 @@ from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMode, is_idle
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
+from runbook.site.roles import CLUSTER_ROLES
 from runbook.views.tables import Table
 
 REGISTRATION = 60.0
@@ -311,7 +312,7 @@ class DrainSlaves(SlaveOperation):
         Raises GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError; later hosts are then not changed.
         """
         require_systemd(self.on(self.arguments.hosts), "drain")
-        roles = tuple(PROGRAMS) if self.arguments.command else ("mesos_slave",)  # a command may reboot the host
+        roles = CLUSTER_ROLES if self.arguments.command else ("mesos_slave",)  # a command may reboot the host
         refuse_containers(self.on(self.arguments.hosts), *roles, action="drain the host of", hint=_BY_HAND)
         plans = []
         # A resumed run does not repeat a command that succeeded.

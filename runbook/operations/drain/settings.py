@@ -11,14 +11,16 @@ from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.marathon.instances import steps as marathon
-from runbook.services.mesos.flags import SLAVE, flag_source
-from runbook.services.mesos.steps import ROLES
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.site import HostParameters
+from runbook.site.roles import ROLE_OF_UNIT
 
 
 def survive_restart(hosts: Hosts, host: HostParameters, roles: Collection[str]) -> Precondition:
     """Return the claim that the master, slave and Marathon among `roles` lose no setting when they start again."""
-    sources: list[FlagSource] = [flag_source(program, hosts.site) for program, role in ROLES.items() if role in roles]
+    sources: list[FlagSource] = [
+        flag_source(program, hosts.site) for program in (MASTER, SLAVE) if ROLE_OF_UNIT[program] in roles
+    ]
     sources += [marathon.flag_source(hosts.site)] if "marathon" in roles else []
 
     def probe() -> CheckOutcome:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.cluster.daemon import daemon_class
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
 from runbook.engine.results import StepResult
@@ -17,12 +18,11 @@ from runbook.engine.step import Step
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts, Unknown
-from runbook.hosts.facts.daemons import main_pid
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.daemon.containers import PROGRAMS, own_processes, refuse_containers
-from runbook.services.zookeeper.member import HostMember
+from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.zookeeper.steps import service
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -111,13 +111,10 @@ def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
     refuse_containers(hosts, *roles, action="freeze", hint=hint)
 
     def is_beyond_reach(host: HostFacts, role: Role) -> bool:
-        if not own_processes(host, role):
-            return False  # the check of the cluster's health reports that
-        if role == "zookeeper":
-            return HostMember(hosts.site, host).process is None
-        return not main_pid(host, PROGRAMS[role])
+        is_running = bool(own_processes(host, role))  # if not, the check of the cluster's health reports that
+        return is_running and not daemon_class(role).is_controlled(hosts.site, host)
 
-    unfreezable = hosts.examine(lambda host: [PROGRAMS[role] for role in roles if is_beyond_reach(host, role)])
+    unfreezable = hosts.examine(lambda host: [ROLES[role].unit for role in roles if is_beyond_reach(host, role)])
     for name, programs in unfreezable.items():
         if isinstance(programs, Unknown):
             if not programs.unreachable:  # the drill's own steps report a host that does not answer
@@ -133,13 +130,8 @@ def frozen(site: Site, roles: Sequence[Role]) -> InjectedFault:
     """Return the fault that freezes the daemons of these roles. The tasks of a slave keep running."""
     signs, commands = [], []
     for role in roles:
-        if role == "zookeeper":
-            pid = "$(pid_of)"
-            commands.append(f'kill -s "$1" "{pid}"')
-        else:
-            unit, whom = ROLES[role].process, "main" if role == "mesos_slave" else "all"
-            pid = f"$(systemctl show -p MainPID {unit} | sed 's/^MainPID=//')"
-            commands.append(f'systemctl kill --kill-who={whom} -s "$1" {unit}')
+        pid, command = daemon_class(role).build_signal()
+        commands.append(command)
         signs.append(f"grep -qs '^State:.T' \"/proc/{pid}/status\"")
     name = f"freeze {', '.join(ROLES[role].title for role in roles)}"
     functions = f"{service(site).functions}send() {{ {'; '.join(commands)}; }}\n"

@@ -32,7 +32,7 @@ from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
 
-ELECTED: tuple[Role, ...] = ("zookeeper", "mesos_master", "marathon")
+ELECTED = tuple(role for role, facts in ROLES.items() if facts.has_leader)
 """The roles that elect a leader."""
 DRILLS: Mapping[str, tuple[Role, ...]] = {
     "zookeeper-leader": ("zookeeper",),
@@ -149,17 +149,22 @@ class Scenario:
     def outage(self, role: Role) -> float:
         """Return the longest expected time without a leader, in seconds, for a role in `ELECTED`."""
         detection = self.before.detection
-        if role == "zookeeper" and self.drill == "quorum":  # the drill lasts until Mesos has given up its leader
-            return detection[role] + detection["mesos_master"] + TAKEOVER
-        zookeeper_outage = 0.0 if role == "zookeeper" else self.outage("zookeeper")
-        # Any client may be connected to the silent member, and lose its session before it finds another one.
-        may_lose_session = role != "zookeeper" and self.hosts("zookeeper")
-        if may_lose_session and role == "marathon" and self.before.marathon_exits:
-            return zookeeper_outage + detection[role] + MARATHON_RESTART
-        if may_lose_session or self.before.leaders[role] in self.hosts(role):
-            return zookeeper_outage + detection[role] + TAKEOVER
-        # Marathon's leader abdicates when it loses the master, and its successor registers with the next one.
-        return self.outage("mesos_master") + TAKEOVER if role == "marathon" and self.outage("mesos_master") else 0
+
+        def replacement(elected: Role) -> float:
+            return detection[elected] + TAKEOVER if self.before.leaders[elected] in self.hosts(elected) else 0
+
+        zookeeper, master = replacement("zookeeper"), replacement("mesos_master")
+        if self.drill == "quorum":  # the drill lasts until Mesos has given up its leader
+            zookeeper = detection["zookeeper"] + detection["mesos_master"] + TAKEOVER
+        if self.hosts("zookeeper"):
+            # Any client may be connected to the silent member, and lose its session before it finds another one.
+            master = zookeeper + detection["mesos_master"] + TAKEOVER
+            recovery = MARATHON_RESTART if self.before.marathon_exits else TAKEOVER
+            marathon = zookeeper + detection["marathon"] + recovery
+        else:
+            # Marathon's leader abdicates when it loses the master, and its successor registers with the next one.
+            marathon = replacement("marathon") or (master + TAKEOVER if master else 0)
+        return {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}[role]
 
     @property
     def awaits_removal(self) -> bool:

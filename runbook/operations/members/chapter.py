@@ -24,7 +24,7 @@ from runbook.operations.members.transition import Members, Transition
 from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers
+from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.systems import require_systemd
@@ -50,7 +50,7 @@ from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary, foresee_canary
 from runbook.site import HostParameters
 from runbook.site.arguments import Names, OperationArguments
-from runbook.site.roles import ROLES
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps import Service
 from runbook.views.findings import Findings
 from runbook.views.tables import Table
@@ -218,7 +218,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         hosts.require_managed("change the daemons of")
         if change.changes("mesos_master"):
             self.on(self.site.having("mesos_master")).require_managed("change the masters without")
-        for role in PROGRAMS:
+        for role in CLUSTER_ROLES:
             concerned = {host.name: host for host in (*change.alive(change.leaving(role)), *change.affected(role))}
             self.on(concerned.values()).require_managed("change the daemons of")
             refuse_containers(self.on(concerned.values()), role, action="change", hint=BY_HAND)

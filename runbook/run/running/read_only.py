@@ -6,10 +6,11 @@ from runbook.engine.guarding import daemon_support
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.contained import contained_processes
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.facts.system import SupportLevel
 from runbook.secrets import mask
 from runbook.site import Site
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 
 
 def find_incomparable(hosts: Hosts) -> dict[str, str]:
@@ -25,8 +26,7 @@ def _find_obstacle(site: Site, host: HostFacts) -> str:
     support = daemon_support(site, parameters, host)
     if support.level < SupportLevel.CHANGE:
         return support.cause
-    for program in (role.replace("_", "-") for role in parameters.roles):
-        patterns = DAEMON_PROCESSES.get(program)
-        if patterns and not daemon_processes(host, *patterns) and contained_processes(host, *patterns):
-            return f"{program} runs in a container"
+    for role in filter(CLUSTER_ROLES.__contains__, parameters.roles):
+        if not own_processes(host, role) and contained_processes(host, *ROLES[role].process_patterns):
+            return f"{ROLES[role].unit} runs in a container"
     return ""

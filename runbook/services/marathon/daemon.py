@@ -44,6 +44,7 @@ class MarathonDaemon(Daemon):
     role = "marathon"
     patience = 90.0
     checks_each_turn = True
+    build_own_flags = staticmethod(steps.desired)
 
     def __init__(self, hosts: Hosts) -> None:
         super().__init__(hosts)

@@ -14,8 +14,7 @@ from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.run.chapter import Chapter
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
-from runbook.services.mesos import steps
-from runbook.services.mesos.flags import directories, program_of
+from runbook.services.mesos.flags import MASTER, SLAVE, directories, program_of
 from runbook.services.mesos.packaged import MesosDaemon
 from runbook.views.tables import Table
 
@@ -68,12 +67,12 @@ class MesosChapter(Chapter):
     def _read_versions(self, host: HostFacts) -> tuple[str, str, str]:
         """Return the versions of the package and of the program, and the units that start at boot."""
         installed, program = InstalledPackage(self.site.mesos.package), ProgramVersion(self.program)
-        host.load([installed, program, *map(Unit, steps.ROLES)])
+        host.load([installed, program, *map(Unit, (MASTER, SLAVE))])
         package, version = host.value(installed), host[program]
         if package is None:
             return "not installed", "", ""
         units = []
-        for unit in steps.ROLES:
+        for unit in (MASTER, SLAVE):
             if isinstance(host[Unit(unit)], Unknown):
                 units.append(f"{unit} (unknown)")
             elif (host.value(Unit(unit)) or NO_UNIT).enablement.startswith("enabled"):

@@ -16,7 +16,6 @@ from runbook.engine.change import Change
 from runbook.engine.fact_step import FactStep
 from runbook.errors import UnexpectedAnswer
 from runbook.hosts.facts import HostFacts
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, FileTree
 from runbook.secrets.words import names_secret
@@ -33,6 +32,7 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
+from runbook.site.roles import ROLES
 from runbook.steps import Absent, File
 from runbook.steps.files import put_away
 
@@ -82,7 +82,7 @@ def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
             role="mesos_master",
             variables={"ZK": "zk", "IP": "ip", "PORT": "port", "CLUSTER": "cluster", "LOGS": "log_dir"},
             own=frozenset({"quorum", "ip", "hostname", "work_dir", "cluster", "port", "zk", "log_dir"}),
-            names=DAEMON_PROCESSES[MASTER][0],
+            names=ROLES["mesos_master"].process_patterns[0],
             implied={"port": "5050"},
             znodes={"zk": MESOS},
             judged=frozenset({"zk", "quorum"}),
@@ -91,7 +91,7 @@ def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
         role="mesos_slave",
         variables={"MASTER": "master", "IP": "ip", "LOGS": "log_dir", "ISOLATION": "isolation"},  # it has no PORT
         own=frozenset({"ip", "hostname", "master", "log_dir", *LISTS, *_SLAVE_DEFAULTS}),
-        names=DAEMON_PROCESSES[SLAVE][0],
+        names=ROLES["mesos_slave"].process_patterns[0],
         implied=_SLAVE_DEFAULTS,
         znodes={"master": MESOS},
         judged=frozenset({"master", "work_dir"}),

@@ -36,7 +36,6 @@ from runbook.steps import Service
 from runbook.steps.services import Guard
 from runbook.steps.units import PackagedUnit
 
-ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
 """The role of the hosts that run each program."""
 
 
@@ -105,7 +104,7 @@ def without_slave(host: HostParameters) -> tuple[Step, ...]:
 
     The package enables both daemons, so a master's host needs this too.
     """
-    if ROLES[SLAVE] in host.roles:
+    if "mesos_slave" in host.roles:
         return ()
     return stopped(StopSlave, SLAVE, "its tasks are lost when the master removes it, after 75 s")
 

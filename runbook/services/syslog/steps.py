@@ -27,7 +27,7 @@ from runbook.site import ROLES as ALL_ROLES
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File, Service
 
-ROLES = frozenset(role for role, facts in ALL_ROLES.items() if facts.logs_to_syslog)
+ROLES = frozenset(role for role, facts in ALL_ROLES.items() if facts.syslog_name)
 """The roles whose daemons log to syslog."""
 
 KEEP = 14
@@ -129,10 +129,7 @@ done
 
 def daemons(site: Site, host: HostParameters) -> list[str]:
     """Return the programs on a host that have their own log file."""
-    programs = {
-        site.mesos.slave_program if role == "mesos_slave" else ALL_ROLES[role].process
-        for role in ROLES.intersection(host.roles)
-    }
+    programs = {ALL_ROLES[role].syslog_name.format(site=site) for role in host.roles}
     return [program for program in programs_of(site) if program in programs]
 
 

@@ -9,7 +9,7 @@ from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.packages import InstalledPackage, OwningPackage
-from runbook.steps.daemons import DOCKER_PACKAGES
+from runbook.site.roles import ROLES
 from runbook.steps.installing import has_packages, package_manager
 
 _FILES = ("/usr/bin/dockerd", "/usr/sbin/dockerd", "/usr/lib/systemd/system/docker.service")
@@ -17,7 +17,7 @@ _FILES = ("/usr/bin/dockerd", "/usr/sbin/dockerd", "/usr/lib/systemd/system/dock
 
 def docker_packages(preferred: str = "") -> list[InstalledPackage]:
     """Return the facts of all packages that may provide Docker, with `preferred` first."""
-    return [InstalledPackage(name) for name in dict.fromkeys((preferred, *DOCKER_PACKAGES)) if name]
+    return [InstalledPackage(name) for name in dict.fromkeys((preferred, *ROLES["docker"].usual_packages)) if name]
 
 
 def installed_docker(host: HostFacts, preferred: str = "") -> tuple[str, str] | None:

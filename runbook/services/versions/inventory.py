@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes, main_pid
+from runbook.hosts.facts.daemons import main_pid, own_processes
 from runbook.hosts.facts.files import FileText, PathStatus, matching_files
 from runbook.hosts.facts.options import parse_flags
 from runbook.hosts.facts.packages import InstalledPackage
@@ -21,14 +21,12 @@ from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.versions.docker_package import docker_packages, installed_docker
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps.installing import installed_as
 from runbook.steps.services import started_at
 
 PACKAGED: Mapping[Role, Component] = {
-    "mesos_master": Component.MESOS,
-    "mesos_slave": Component.MESOS,
-    "marathon": Component.MARATHON,
-    "docker": Component.DOCKER,
+    role: Component[facts.software.upper()] for role, facts in ROLES.items() if facts.package
 }
 """The roles whose program comes from a package, in the order of an upgrade."""
 
@@ -37,7 +35,6 @@ UNREADABLE = "?"
 EARLIER = "an earlier package"
 """The version of a daemon that started before its package was installed, if the process does not reveal more."""
 
-_UNITS: Mapping[Role, str] = {"mesos_master": "mesos-master", "mesos_slave": "mesos-slave", "marathon": "marathon"}
 _CGROUP_V2 = PathStatus("/sys/fs/cgroup/cgroup.controllers")
 
 
@@ -88,8 +85,8 @@ def _read_libmesos(host: HostFacts, pid: int) -> list[str]:
 def _has_default_work_dir(host: HostFacts) -> bool:
     """Return whether a slave runs without `--work_dir` and without MESOS_WORK_DIR."""
     # The unit's main process may be a wrapper, whose command line does not show the flags. A wrapper loads no libmesos.
-    slaves = daemon_processes(host, *DAEMON_PROCESSES["mesos-slave"])
-    if pid := main_pid(host, _UNITS["mesos_slave"]):
+    slaves = own_processes(host, "mesos_slave")
+    if pid := main_pid(host, ROLES["mesos_slave"].unit):
         slaves += host.existing([Process(pid)])
     for slave in slaves:
         has_flag = "work_dir" in parse_flags(slave.arguments)
@@ -100,7 +97,7 @@ def _has_default_work_dir(host: HostFacts) -> bool:
 
 def _read_slave_program(host: HostFacts) -> str:
     """Return the program that the slave's unit starts, such as `mesos-agent`; empty if the unit does not show it."""
-    unit = host.value(Unit(_UNITS["mesos_slave"])) or NO_UNIT
+    unit = host.value(Unit(ROLES["mesos_slave"].unit)) or NO_UNIT
     names = re.findall(r"mesos-init-wrapper ([a-z]+)", unit.properties.get("ExecStart", ""))
     return f"mesos-{names[-1]}" if names else ""
 
@@ -128,13 +125,15 @@ class HostVersions:
         """Read the versions on a host. Raises FactUnknown, but not for failures of rpm or dpkg."""
         site = site.on(host.name)
         packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
-        units = map(Unit, _UNITS.values())
-        host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])
+        units = {role: ROLES[role].unit for role in CLUSTER_ROLES if role in PACKAGED}
+        host.load(
+            [*packages.values(), *docker_packages(), *map(Unit, units.values()), Processes(), Clock(), _CGROUP_V2]
+        )
         installed = {
             component: version for component in packages if (version := _read_package_version(site, host, component))
         }
         processes = host.need(Processes()).processes
-        pids = {role: pid for role, unit in _UNITS.items() if (pid := main_pid(host, unit)) in processes}
+        pids = {role: pid for role, unit in units.items() if (pid := main_pid(host, unit)) in processes}
         host.load(map(_build_maps_fact, pids.values()))
         running: dict[Role, str] = {}
         outdated: set[Role] = set()

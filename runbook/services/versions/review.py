@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
 from runbook.hosts.facts import FactUnknown, HostFacts
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.facts.yum import Offer
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.docker_package import storage_driver
@@ -66,7 +66,7 @@ class VersionSurvey:
                 raise
             except StepFailed as error:
                 refusals[component] = Refusal(error.message, error.hint or "")
-        has_slave = versions.cgroup_v2 and bool(daemon_processes(facts, *DAEMON_PROCESSES["mesos-slave"]))
+        has_slave = versions.cgroup_v2 and bool(own_processes(facts, "mesos_slave"))
         survey = cls(versions, zookeeper, unpackaged=frozenset(unpackaged), refusals=refusals, has_slave=has_slave)
         if Component.DOCKER not in survey.installs(site, host):
             return survey

@@ -62,6 +62,15 @@ class ZooKeeperDaemon(Daemon):
         yield "2.2.2", partial(self.hosts.apply, partial(settings, self.site))
         yield "1.2", self.start
 
+    @classmethod
+    def is_controlled(cls, site: Site, host: HostFacts) -> bool:
+        return HostMember(site, host).process is not None
+
+    @classmethod
+    def build_signal(cls) -> tuple[str, str]:
+        """A member may have no unit. `pid_of` is among the `functions` of its service."""
+        return "$(pid_of)", 'kill -s "$1" "$(pid_of)"'
+
     def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
         return JudgedStep(step, replace(service(self.site.on(host), hosts=self.hosts), running=step.running))
 

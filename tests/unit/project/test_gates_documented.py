@@ -6,7 +6,8 @@ import re
 from pathlib import Path
 
 from runbook.operations.drills.scenario import DRILLS
-from runbook.services.mesos.steps import ROLES, stopped
+from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.mesos.steps import stopped
 from runbook.services.registry.tags import RETAG
 from runbook.site import GATES
 from runbook.steps import Service
@@ -27,7 +28,7 @@ def test_every_gate_is_documented() -> None:
 
 def test_every_gate_is_named_by_the_code() -> None:
     constants = {value for source in sources() for _, value in CONSTANT.findall(source)}
-    stops = {stopped(Service, program, "")[-1].gate for program in ROLES}
+    stops = {stopped(Service, program, "")[-1].gate for program in (MASTER, SLAVE)}
     assert set(GATES) - constants == stops | {f"drill-{drill}" for drill in DRILLS}
 
 

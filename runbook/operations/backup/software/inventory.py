@@ -14,7 +14,7 @@ from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, StepFailed
 from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.hosts.facts.containers import running_containers
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, daemon_processes
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.facts.files import PathStatus, RealPath
 from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.facts.packages import PackageBuild, Providers, installed_version
@@ -31,6 +31,7 @@ from runbook.steps.installing import DOCKER, MARATHON, MESOS, in_container, pack
 
 JAVA = "java"
 """The key of Java among the names of packages."""
+_IN_JAVA = tuple(role for role, facts in ROLES.items() if "java" in facts.tools)
 
 MINIMAL = (
     *("/bin/sh", "basesystem", "system-release", "coreutils", "findutils", "util-linux", "systemd", "initscripts"),
@@ -237,9 +238,7 @@ def _map_packages_to_units(site: Site) -> dict[str, tuple[str, ...]]:
 
 def _needs_java(host: HostParameters, facts: HostFacts) -> bool:
     """Return whether ZooKeeper or Marathon runs on the host itself. In a container, its image has the Java."""
-    if "zookeeper" in host.roles and not in_container(facts, "zookeeper"):
-        return True
-    return "marathon" in host.roles and not in_container(facts, "marathon")
+    return any(role in host.roles and not in_container(facts, ROLES[role].unit) for role in _IN_JAVA)
 
 
 def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str) -> HostSoftware:
@@ -247,7 +246,7 @@ def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str) -> HostS
     version = _read_zookeeper_version(facts, home)
     if version not in ("", "unknown"):
         return replace(software, zookeeper=version)
-    if not version and package_manager(facts) == "rpm" and not daemon_processes(facts, *DAEMON_PROCESSES["zookeeper"]):
+    if not version and package_manager(facts) == "rpm" and not own_processes(facts, "zookeeper"):
         reason = f"it does not run, and zookeeper.home ({home}) has no bin/zkServer.sh"
         return replace(software, unsavable={**software.unsavable, "ZooKeeper": reason})
     return replace(software, zookeeper=version, installed=software.installed | {InstalledFiles.of_zookeeper()})
@@ -287,9 +286,7 @@ def _locate_javas(host: HostParameters, facts: HostFacts) -> list[str]:
     """
     if not _needs_java(host, facts):
         return []
-    daemons = (
-        process for unit in ("zookeeper", "marathon") for process in daemon_processes(facts, *DAEMON_PROCESSES[unit])
-    )
+    daemons = (process for role in _IN_JAVA for process in own_processes(facts, role))
     running = {process.program for process in daemons if process.program.endswith("/java")}
     return sorted(running) or [_locate_java_in_path(facts)]
 

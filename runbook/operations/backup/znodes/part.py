@@ -25,6 +25,7 @@ from runbook.engine.gates.request import GateRequest
 from runbook.engine.hosts import Hosts
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
 from runbook.hosts.facts import Found, HostFacts, Unknown
+from runbook.hosts.facts.daemons import own_processes
 from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.system import Platform
 from runbook.hosts.facts.units import Unit
@@ -41,7 +42,7 @@ from runbook.operations.backup.znodes.tree import (
     parsed,
     require_writable,
 )
-from runbook.services.common.daemon.containers import daemon_containers, own_processes
+from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon

@@ -23,9 +23,10 @@ from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.protection import url_file, with_digest
 from runbook.services.common.machines import MachineReport, is_numeric, is_relative
 from runbook.site import HostParameters, Site
+from runbook.site.roles import CLUSTER_ROLES
 from runbook.steps import Directory
 
-CONNECTION_ROLES = frozenset({"zookeeper", "mesos_master", "mesos_slave", "marathon"})
+CONNECTION_ROLES = frozenset(CLUSTER_ROLES)
 """The roles whose hosts have /etc/mesos/zk: the ZooKeeper members, and every daemon that looks up a leader."""
 _RETRY_AFTER = 30.0
 """Seconds for which a silent host is not asked again. Each attempt costs the time limit of a login."""

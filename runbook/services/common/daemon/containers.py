@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
@@ -18,27 +18,14 @@ from runbook.errors import StepFailed
 from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
 from runbook.hosts.facts.contained import STARTS_CONTAINER, contained_processes, may_have_containers
 from runbook.hosts.facts.containers import AllContainers, ContainerDetails, InspectedContainer
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, SANDBOX, daemon_processes
+from runbook.hosts.facts.daemons import SANDBOX, own_processes
 from runbook.hosts.facts.docker import UNIT as DOCKER
 from runbook.hosts.facts.files import FileText, FileTree, PathStatus, text_of
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.processes import ProcessDetails
-from runbook.hosts.facts.units import Unit
+from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.site import Role, Site
-
-PROGRAMS: Mapping[Role, str] = {
-    "zookeeper": "zookeeper",
-    "mesos_master": "mesos-master",
-    "mesos_slave": "mesos-slave",
-    "marathon": "marathon",
-}
-"""The roles whose daemon may run in a container, each with the usual name of its unit."""
-_IMAGES: Mapping[Role, str] = {
-    **PROGRAMS,
-    "zookeeper": r"([\w-]*-)?(zookeeper|exhibitor)",
-    "mesos_slave": "mesos-(slave|agent)",
-}
-"""Matches the name of each daemon's image or container."""
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 
 _LEAVE_OUT = f"{BY_HAND}; give the host `read_only: true`, or leave this daemon out with --chapters or --hosts"
 
@@ -60,7 +47,7 @@ class DaemonContainer:
     @property
     def program(self) -> str:
         """The usual name of the daemon's unit and program."""
-        return PROGRAMS[self.role]
+        return ROLES[self.role].unit
 
     @property
     def is_stopped(self) -> bool:
@@ -86,16 +73,18 @@ class DaemonContainer:
         return tuple(path for path in paths if not is_system_path(path))
 
     @property
-    def zoo_cfg(self) -> str | None:
-        """The path by which the host reads the zoo.cfg of a running ZooKeeper, which is its last argument."""
-        if self.role != "zookeeper" or self.process is None:
-            return None
-        path = posixpath.join(self.process.directory or "/", self.process.arguments[-1])
-        return self.process.inside(posixpath.normpath(path))
+    def config_file(self) -> str | None:
+        """The path by which the host reads the file of settings; None if the daemon is down, or has flags instead."""
+        return None
 
-    def zookeeper_setting(self, host: HostFacts, name: str) -> str | None:
-        """Return a value in `zoo_cfg`; None if it has none. Raises FactUnknown."""
-        text = text_of(host, self.zoo_cfg) if self.zoo_cfg else None
+    @property
+    def lack(self) -> str:
+        """Why the settings of the daemon cannot be read; empty if they can."""
+        return ""
+
+    def read_setting(self, host: HostFacts, name: str) -> str | None:
+        """Return a value in `config_file`; None if it has none. Raises FactUnknown."""
+        text = text_of(host, self.config_file) if self.config_file else None
         values = re.findall(rf"(?m)^\s*{name}\s*=\s*(\S+)", text or "")
         return values[-1] if values else None
 
@@ -115,23 +104,58 @@ class DaemonContainer:
             return True
         return bool(self.starters(host))
 
+    def belongs_to(self, site: Site, host: HostFacts) -> bool:
+        """Return False if the daemon is known to serve other software than the site. Raises FactUnknown."""
+        return True
+
+    @classmethod
+    def is_installed(cls, site: Site, host: HostFacts, role: Role) -> bool:
+        """Return whether the host itself has the daemon: a unit that starts no container. Raises FactUnknown."""
+        unit = host.value(Unit(ROLES[role].unit)) or NO_UNIT
+        return unit.load == "loaded" and not STARTS_CONTAINER.search(unit.properties.get("ExecStart", ""))
+
+
+class _ZooKeeperContainer(DaemonContainer):
+    """ZooKeeper has zoo.cfg in place of flags, needs no unit, and often serves other software at another port."""
+
+    @property
+    def config_file(self) -> str | None:
+        if self.process is None:
+            return None
+        path = posixpath.join(self.process.directory or "/", self.process.arguments[-1])
+        return self.process.inside(posixpath.normpath(path))
+
+    @property
+    def lack(self) -> str:
+        return "" if self.process else f"{self}, so its zoo.cfg cannot be read"
+
+    def belongs_to(self, site: Site, host: HostFacts) -> bool:
+        port = site.zookeeper.client_port
+        if self.details and not self.details.has_host_network:
+            return port in self.details.published_ports
+        return self.read_setting(host, "clientPort") in (None, str(port))
+
+    @classmethod
+    def is_installed(cls, site: Site, host: HostFacts, role: Role) -> bool:
+        script = PathStatus(f"{site.on(host.name).zookeeper.home}/bin/zkServer.sh")
+        return host.value(script) is not None or super().is_installed(site, host, role)
+
+
+def _get_kind(role: Role) -> type[DaemonContainer]:
+    return _ZooKeeperContainer if role == "zookeeper" else DaemonContainer
+
 
 def is_system_path(path: str) -> bool:
     """Return whether a path that a container mounts is part of the running system, and so on no disk."""
     return _SYSTEM_PATH.fullmatch(path) is not None
 
 
-def own_processes(host: HostFacts, role: Role) -> list[ProcessDetails]:
-    """Return the daemons of a role that run on the host itself. Raises FactUnknown."""
-    return daemon_processes(host, *DAEMON_PROCESSES[PROGRAMS[role]])
-
-
-def running_daemons(host: HostFacts, roles: Iterable[Role] = tuple(PROGRAMS)) -> Iterator[DaemonContainer]:
+def running_daemons(host: HostFacts, roles: Iterable[Role] = CLUSTER_ROLES) -> Iterator[DaemonContainer]:
     """Yield the containers that run the program of a role, unless the host runs it itself. Raises FactUnknown."""
     for role in roles:
         if not own_processes(host, role):
-            for contained in contained_processes(host, *DAEMON_PROCESSES[PROGRAMS[role]]):
-                yield DaemonContainer(role, contained.container.name, contained.container, contained.process)
+            for contained in contained_processes(host, *ROLES[role].process_patterns):
+                yield _get_kind(role)(role, contained.container.name, contained.container, contained.process)
 
 
 def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dict[Role, DaemonContainer]:
@@ -140,12 +164,12 @@ def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dic
     One in which the daemon is down counts only if the daemon is not installed on the host itself.
     """
     containers = {}
-    for role in (role for role in roles if role in PROGRAMS):
+    for role in (role for role in roles if role in CLUSTER_ROLES):
         if own_processes(host, role):
             continue
-        running = (container for container in running_daemons(host, [role]) if _belongs_to_site(site, host, container))
+        running = (container for container in running_daemons(host, [role]) if container.belongs_to(site, host))
         container = next(running, None)
-        if container is None and not _is_installed(site, host, role):
+        if container is None and not _get_kind(role).is_installed(site, host, role):
             container = _find_idle_container(site, host, role)
         if container is not None:
             containers[role] = container
@@ -174,27 +198,6 @@ def refuse_containers(
         raise StepFailed(message, hint)
 
 
-def _belongs_to_site(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
-    """Return False only for a ZooKeeper at another port than the site's, which belongs to other software."""
-    if container.role != "zookeeper" or container.details is None:
-        return True
-    port = site.zookeeper.client_port
-    if not container.details.has_host_network:
-        return port in container.details.published_ports
-    return container.zookeeper_setting(host, "clientPort") in (None, str(port))
-
-
-def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
-    """Return whether the host itself has the daemon: zkServer.sh, or a unit that starts no container."""
-    site = site.on(host.name)
-    if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")) is not None:
-        return True
-    unit = host.value(Unit(PROGRAMS[role]))
-    return (
-        unit is not None and unit.load == "loaded" and not STARTS_CONTAINER.search(unit.properties.get("ExecStart", ""))
-    )
-
-
 def _find_idle_container(site: Site, host: HostFacts, role: Role) -> DaemonContainer | None:
     """Return the container of a daemon that is down, found by its name, image or unit; None if there is none.
 
@@ -203,15 +206,13 @@ def _find_idle_container(site: Site, host: HostFacts, role: Role) -> DaemonConta
     if not may_have_containers(host):
         return None
     containers = _list_similar_containers(host, role)
-    candidates = [
-        container for container in containers if container.is_stopped or _belongs_to_site(site, host, container)
-    ]
+    candidates = [container for container in containers if container.is_stopped or container.belongs_to(site, host)]
     if candidates:
         chosen, *rivals = sorted(candidates, key=lambda container: container.is_stopped)
         return replace(chosen, rivals=tuple(rival.name for rival in rivals))
     for file, command in _find_boot_commands(host):
         if re.search(_build_image_pattern(role), command) and file.path != _RC_LOCAL.path:
-            return DaemonContainer(role, f"of {file.name}")
+            return _get_kind(role)(role, f"of {file.name}")
     return None
 
 
@@ -219,17 +220,17 @@ def _list_similar_containers(host: HostFacts, role: Role) -> list[DaemonContaine
     """Return the containers with the daemon's name or image, except Mesos tasks and those running the daemon."""
     listed = host.value(AllContainers()) or ()
     image = _build_image_pattern(role)
-    similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
+    similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(ROLES[role].image, row.name)]
     with_daemon = {container.name for container in running_daemons(host, [role])}
     return [
-        DaemonContainer(role, details.name, details)
+        _get_kind(role)(role, details.name, details)
         for details in host.existing(InspectedContainer(row.id) for row in similar)
         if details.is_reachable and SANDBOX not in details.environment and details.name not in with_daemon
     ]
 
 
 def _build_image_pattern(role: Role) -> str:
-    return rf"\s(\S+/)?({_IMAGES[role]})([:@]\S+)?(\s|$)"
+    return rf"\s(\S+/)?({ROLES[role].image})([:@]\S+)?(\s|$)"
 
 
 def _find_boot_commands(host: HostFacts) -> Iterator[tuple[HostFile, str]]:

@@ -20,8 +20,7 @@ from runbook.engine.checks import CheckOutcome
 from runbook.engine.guarding import daemon_support, unchangeable
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, ProcessSearch
-from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD
+from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.hosts.facts.files import FileText, PathStatus
 from runbook.hosts.facts.processes import ProcessDetails, Processes
 from runbook.hosts.facts.system import Clock, Platform, SupportLevel
@@ -30,6 +29,7 @@ from runbook.secrets import mask
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.rules.guarded import refused_apply, refused_start, without_apply
 from runbook.site import Role, Site
+from runbook.site.roles import ROLES
 from runbook.steps.services import Guard
 from runbook.views.findings import ApplyCommand, Finding
 
@@ -82,7 +82,7 @@ class HostDaemon:
     @cached_property
     def _search(self) -> ProcessSearch:
         self.host.load([Unit(self.name), Processes(), Platform(), Clock()])
-        return ProcessSearch(self.host, self.name, *DAEMON_PROCESSES.get(self.name, (DAEMON_NAMES, DAEMON_WORD)))
+        return ProcessSearch(self.host, self.name, *ROLES[self.role].process_patterns)
 
     @cached_property
     def own_process(self) -> ProcessDetails | None:

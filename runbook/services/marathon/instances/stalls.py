@@ -17,12 +17,13 @@ from functools import partial
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, ProcessSearch
+from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.logs import SYSTEM_LOGS, JournalMatches, MatchingLines
 from runbook.hosts.facts.system import Platform
 from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.common.versions import version_numbers
+from runbook.site.roles import ROLES
 from runbook.steps.services import started_at
 
 _OFFERED = "therefore offering leadership"
@@ -80,7 +81,7 @@ def has_stalled(host: HostFacts, joined: JoinTimes) -> bool:
     try:
         return is_stalled(host)
     except ElectionNotLogged:
-        process = ProcessSearch(host, "marathon", *DAEMON_PROCESSES["marathon"]).process()
+        process = ProcessSearch(host, "marathon", *ROLES["marathon"].process_patterns).process()
         if process is None:
             return False
         since = joined().get(host.name, float("inf"))

@@ -21,7 +21,7 @@ from runbook.engine.results import ApplyResult
 from runbook.engine.step import Step
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts
-from runbook.hosts.facts.daemons import DAEMON_PROCESSES, replaced_libraries
+from runbook.hosts.facts.daemons import replaced_libraries
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.packages import InstalledPackage
@@ -49,6 +49,7 @@ from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site
 from runbook.site.files import UNKNOWN_SHA256
+from runbook.site.roles import ROLES
 from runbook.site.schema import ArtifactParameters
 from runbook.steps import Directory, Rpm
 from runbook.steps.services import starts
@@ -66,7 +67,7 @@ _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
 _COMMAND_VARIABLES = (1, 3, 7)
 """The first version whose start script passes the flags on in variables."""
-_NAMES, _WORD = DAEMON_PROCESSES[PROGRAM]
+_NAMES, _WORD = ROLES["marathon"].process_patterns
 """The name of Marathon's process, and one of its arguments."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
 """The parameter with the credentials in the URL of each flag."""

@@ -20,7 +20,7 @@ from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.sections import unavailable
-from runbook.services.mesos.configuration import HostSettings
+from runbook.services.mesos.configuration import HostSettings, desired_master
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.master import guards, steps
 from runbook.services.mesos.master.checks import MasterEnsemble, no_master_ran
@@ -39,6 +39,7 @@ class MasterDaemon(MesosDaemon):
 
     role = "mesos_master"
     program = MASTER
+    build_own_flags = staticmethod(desired_master)
 
     @property
     def _allowed_flags(self) -> Collection[str]:

@@ -26,7 +26,7 @@ from runbook.services.mesos.configuration import daemon, desired_master, written
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.checks import has_replica, is_one_step
 from runbook.services.mesos.master.guards import MasterGuard, before_stop_of_master, require_quorum_of_read_only
-from runbook.services.mesos.steps import ROLES, drift, stopped, without_slave
+from runbook.services.mesos.steps import drift, stopped, without_slave
 from runbook.services.versions.order import UpgradeOrder
 from runbook.site import HostParameters, Site
 from runbook.steps import File, Service
@@ -50,7 +50,7 @@ def without_master(host: HostParameters, site: Site | None = None) -> tuple[Step
 
     An extra master can corrupt the replicated log. It is stopped only if the masters of `site` keep their quorum.
     """
-    if ROLES[MASTER] in host.roles:
+    if "mesos_master" in host.roles:
         return ()
     guard = partial(before_stop_of_master, site)
     return stopped(Service, MASTER, "one replica of the registry's log stops with it", guard)

@@ -32,6 +32,8 @@ from runbook.services.common.daemon.first_start import (
 )
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import refusals
+from runbook.services.common.daemon.settings import DesiredSettings
+from runbook.services.mesos.configuration import desired_slave
 from runbook.services.mesos.flags import (
     MASTER,
     SLAVE,
@@ -48,7 +50,7 @@ from runbook.services.mesos.slave.forecast import ENDED_TASKS, forecasts
 from runbook.services.mesos.slave.steps import start_steps
 from runbook.services.mesos.slave.tasks import ended_tasks
 from runbook.services.mesos.steps import without_slave
-from runbook.site import HostParameters
+from runbook.site import HostParameters, Site
 from runbook.steps import Absent, CommandService, File, Service
 
 START = f"service {SLAVE} start"
@@ -65,6 +67,7 @@ class SlaveDaemon(MesosDaemon):
 
     role = "mesos_slave"
     program = SLAVE
+    signalled = "main"  # the others are its tasks
 
     def __init__(self, hosts: Hosts, recent: Mapping[str, Forecast] | None = None) -> None:
         super().__init__(hosts)
@@ -98,6 +101,10 @@ class SlaveDaemon(MesosDaemon):
         source = flag_source(SLAVE, self.site)
         flags = {name: slave.flags or Flags.unread(source, slave.problem) for name, slave in self.unused.items()}
         return refusals(self.hosts, flags, {"mesos_master": flag_source(MASTER, self.site)})
+
+    @staticmethod
+    def build_own_flags(site: Site, host: HostParameters) -> DesiredSettings:
+        return desired_slave(site, host, docker="docker" in host.roles)
 
     def list_comparisons(self) -> Iterator[Comparison]:
         yield "3.1", self._compare_package

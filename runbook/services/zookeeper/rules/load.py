@@ -64,7 +64,7 @@ def connection_limit(cluster: ClusterReading, host: HostFacts) -> Iterator[Findi
     client, count = _find_busiest_client(cluster, host.name)
     member = ZooKeeperOnHost(cluster, host)
     if member.container:
-        limit = member.container.zookeeper_setting(host, "maxClientCnxns")
+        limit = member.container.read_setting(host, "maxClientCnxns")
     else:
         limit = member.report.member.config.values.get("maxClientCnxns")
     limit = limit or _DEFAULT_CONNECTIONS

@@ -35,7 +35,7 @@ from runbook.operations.members.transition import Transition
 from runbook.overview import checks as preflight_checks
 from runbook.overview.host_report import HostReport
 from runbook.pages.board.output import BYTES, tail
-from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers, refuse_containers
+from runbook.services.common.daemon.containers import daemon_containers, refuse_containers
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.starting import at_boot
 from runbook.services.common.rules.starting import down as is_down
@@ -48,6 +48,7 @@ from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Role, Site
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps import Service
 from runbook.steps.containers import Container
 from runbook.store.health import PartHealth
@@ -83,7 +84,7 @@ UNIT = "/etc/systemd/system/multi-user.target.wants/scheduler.service"
 
 def running(role: Role, **container: Any) -> ModelHost:
     host = with_system(running_docker(), NODE1.address).write("/proc/40/root/conf/zoo.cfg", ZOO_CFG)
-    container.setdefault("image", f"vendor/{PROGRAMS[role]}:1")
+    container.setdefault("image", f"vendor/{ROLES[role].unit}:1")
     return run_in_container(host, "box", 40, *COMMANDS[role], **container)
 
 
@@ -114,9 +115,9 @@ def on(monkeypatch: pytest.MonkeyPatch) -> Callable[..., Hosts]:
 # finding them
 
 
-@pytest.mark.parametrize("role", PROGRAMS)
+@pytest.mark.parametrize("role", CLUSTER_ROLES)
 def test_each_daemon_is_found_running_and_stopped(role: Role) -> None:
-    host, program = running(role), PROGRAMS[role]
+    host, program = running(role), ROLES[role].unit
     assert found(host) == [f"{program} runs in the container box"]
     assert found(stop_container(host, "box")) == [f"{program} has the stopped container box"]
     assert found(host.unit(program)) == []
@@ -175,7 +176,7 @@ def test_a_stopped_docker_refuses_an_apply_only_if_it_has_containers(on: Callabl
 def test_only_the_chapter_of_the_daemon_is_refused(
     on: Callable[..., Hosts], chapter: type, role: Role, mode: Mode
 ) -> None:
-    with pytest.raises(StepFailed, match=f"node1: {PROGRAMS[role]} runs in the container box"):
+    with pytest.raises(StepFailed, match=f"node1: {ROLES[role].unit} runs in the container box"):
         chapter.included(on(running(role), mode))
     other = "mesos_master" if role == "marathon" else "marathon"
     assert isinstance(chapter.included(on(running(other), mode)), chapter)
@@ -193,7 +194,7 @@ def test_the_step_of_zookeeper_starts_no_second_member() -> None:
         running("zookeeper").plan(zookeeper.service(SITE))
 
 
-@pytest.mark.parametrize("role", PROGRAMS)
+@pytest.mark.parametrize("role", CLUSTER_ROLES)
 @pytest.mark.parametrize(
     "step",
     [
@@ -261,7 +262,7 @@ def test_a_return_is_refused(on: Callable[..., Hosts]) -> None:
 
 
 @pytest.mark.parametrize("joins", [True, False])
-@pytest.mark.parametrize("role", PROGRAMS)
+@pytest.mark.parametrize("role", CLUSTER_ROLES)
 def test_members_are_not_changed_beside_a_client_or_member_in_a_container(
     monkeypatch: pytest.MonkeyPatch, role: Role, joins: bool
 ) -> None:
@@ -271,7 +272,7 @@ def test_members_are_not_changed_beside_a_client_or_member_in_a_container(
     on_models(monkeypatch, lambda name: running(role) if name == "node1" else running_docker())
     operation = ChangeMembers.included(replace(Hosts.of(larger, mode=Mode.APPLY), site=larger if joins else SITE))
     operation._transition = change
-    with pytest.raises(StepFailed, match=f"node1: {PROGRAMS[role]} runs in the container box. The runbook does not"):
+    with pytest.raises(StepFailed, match=f"node1: {ROLES[role].unit} runs in the container box. The runbook does not"):
         operation.slaves()
 
 
