@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pkgutil import resolve_name
 from typing import Any, ClassVar
 
+from runbook.cluster.cluster import Cluster
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import DEADLINE, Hosts, Steps
@@ -52,6 +53,10 @@ class Daemon(ABC):
     def __init__(self, hosts: Hosts) -> None:
         self.hosts, self.site = hosts, hosts.site
         self._must_run: dict[str, bool] = {}
+
+    def afresh(self, site: Site) -> Cluster:
+        """Return a new reading on the connections of `hosts`. Guards get this method."""
+        return Cluster(site, self.hosts)
 
     def begin(self) -> None:
         """Read and keep the state with which the checks after a restart compare. It precedes any change."""

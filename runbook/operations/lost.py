@@ -17,6 +17,7 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.gates.request import GateRequest
 from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
@@ -33,7 +34,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.registry.usage import images_from
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import HostParameters, Site
 
 ABANDON = "abandon-registry"
@@ -219,7 +220,7 @@ def _find_signs_in_zookeeper(site: Site, lost: Mapping[str, str], *, observers: 
     `observers` are counted only if one is lost, because an ensemble may have some that the parameters do not name.
     `zk_followers` includes them, and `zk_synced_followers` does not (source: ZooKeeper's `Leader.java`).
     """
-    ensemble = Ensemble.ask(site)
+    ensemble = zookeeper_ensemble(Cluster(site))
     counts = [leader.followers if observers else leader.synced for leader in ensemble.leaders]
     if len(counts) != 1 or (followers := counts[0]) is None:
         if any(leader.refuses_mntr for leader in ensemble.leaders):

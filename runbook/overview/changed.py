@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.concurrency import run_concurrently
-from runbook.cluster.causes import Area, ClusterReading, Kind
+from runbook.cluster.causes import Area, ExaminedCluster, Kind
 from runbook.cluster.causes.areas import AREA, NEEDS_IN_PLACE, ROLE
 from runbook.cluster.causes.catalogue import causes_of
 from runbook.cluster.causes.diagnosis import Diagnosis
@@ -71,7 +71,7 @@ class Comparison:
     last_error: str = ""
 
 
-def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnosis: Diagnosis) -> list[Comparison]:
+def compare_unwell(cluster: ExaminedCluster, parts: Sequence[PartStatus], diagnosis: Diagnosis) -> list[Comparison]:
     """Return how the suspect hosts and apps of unhealthy parts differ from the parameters. Changes nothing.
 
     Errors are not raised, but listed in `not_compared`.
@@ -88,7 +88,7 @@ def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnos
     return comparisons
 
 
-def _select_suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -> Iterator[tuple[Area, str]]:
+def _select_suspects(cluster: ExaminedCluster, part: PartStatus, diagnosis: Diagnosis) -> Iterator[tuple[Area, str]]:
     """Yield the area and name of each app or host to compare for an unhealthy part.
 
     Those that are unhealthy or have a finding come first. Without a known root cause, other hosts follow.
@@ -122,7 +122,7 @@ def _find_followed_areas(diagnosis: Diagnosis) -> list[Area]:
     return [cause.follows for cause in causes_of() if cause.follows and cause.id in roots]
 
 
-def _list_area_hosts(cluster: ClusterReading, area: Area) -> list[str]:
+def _list_area_hosts(cluster: ExaminedCluster, area: Area) -> list[str]:
     """Return the hosts on which an area has steps."""
     site, role = cluster.site, ROLE[area]
     if role is None or area is Area.APPS or not site.having(role):
@@ -132,7 +132,7 @@ def _list_area_hosts(cluster: ClusterReading, area: Area) -> list[str]:
     return [host.name for host in site.having(role)]
 
 
-def _compare_suspect(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comparison:
+def _compare_suspect(cluster: ExaminedCluster, suspect: tuple[Area, str]) -> Comparison:
     """Return the comparison of one host or app. Errors are not raised, but listed in `not_compared`."""
     comparison = Comparison(*suspect)
     try:
@@ -148,7 +148,7 @@ def _compare_suspect(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comp
     return comparison
 
 
-def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
+def _compare_host(cluster: ExaminedCluster, comparison: Comparison) -> None:
     """Verify the area's steps on a host, and add what differs or was not compared to `comparison`."""
     hosts = cluster.hosts.verifying(cluster.host).only(comparison.subject).despite_read_only().for_daemons()
     site = _build_applied_site(hosts, comparison.part)
@@ -185,7 +185,7 @@ def _build_applied_site(hosts: Hosts, area: Area) -> Site:
         return hosts.site
 
 
-def _find_last_error(cluster: ClusterReading, area: Area, host: str) -> str:
+def _find_last_error(cluster: ExaminedCluster, area: Area, host: str) -> str:
     """Return the last error that a daemon has logged since its start; empty if there is none."""
     if area not in _DAEMONS:
         return ""
@@ -195,7 +195,7 @@ def _find_last_error(cluster: ClusterReading, area: Area, host: str) -> str:
     return mask(errors[-1].strip()) if errors else ""
 
 
-def _compare_app(cluster: ClusterReading, comparison: Comparison) -> None:
+def _compare_app(cluster: ExaminedCluster, comparison: Comparison) -> None:
     """Compare an app in Marathon with the parameters. Add its differences and last failure to `comparison`."""
     site, name = cluster.site, comparison.subject
     if name == app_id(site.mysql.app) and site.mysql.image in site.images:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
-from runbook.cluster.causes import ClusterReading, Kind
+from runbook.cluster.causes import ExaminedCluster, Kind
 from runbook.engine.undo import host_note
 from runbook.errors import RunbookError
 from runbook.hosts.facts import Fact, FactAnswer, HostFacts, Unknown
@@ -32,7 +32,7 @@ from runbook.services.marathon.rules.containers import docker_tasks
 from runbook.services.platform.rules import disks, kernel, network
 from runbook.services.platform.rules.directories import mysql_directory, written_directories
 from runbook.services.zookeeper.config import ZooCfg, zoo_cfg_path
-from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.views.findings import Finding
@@ -72,7 +72,7 @@ class _CheapFacts(HostFacts):
         return isinstance(fact, Disk | InspectedContainer) or fact in self._facts
 
 
-def is_suspect(cluster: ClusterReading, name: str) -> bool:
+def is_suspect(cluster: ExaminedCluster, name: str) -> bool:
     """Return whether a host shows a sign of a fault, or cannot be read completely. Raises nothing."""
     try:
         return any(signs(cluster, name))
@@ -80,7 +80,7 @@ def is_suspect(cluster: ClusterReading, name: str) -> bool:
         return True
 
 
-def signs(cluster: ClusterReading, name: str) -> Iterator[str]:
+def signs(cluster: ExaminedCluster, name: str) -> Iterator[str]:
     """Read a host, and yield a description of each sign. Raises RunbookError if something is unknown."""
     site = cluster.site.on(name)
     roles = site.host(name).roles
@@ -141,7 +141,7 @@ def _build_ca_path(site: Site) -> str:
     return f"/etc/docker/certs.d/{site.registry_address}/ca.crt"
 
 
-def _find_rule_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+def _find_rule_signs(cluster: ExaminedCluster, host: HostFacts) -> Iterator[str]:
     """Run `CHEAP_RULES` on a host, and yield the cause of each finding that is more than a risk."""
     for rule in CHEAP_RULES:
         risks = {cause.id for cause in rule.causes if cause.kind is Kind.RISK}
@@ -174,7 +174,7 @@ def _find_directory_signs(site: Site, host: HostFacts) -> Iterator[str]:
             yield f"{path} belongs to root"
 
 
-def _find_docker_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+def _find_docker_signs(cluster: ExaminedCluster, host: HostFacts) -> Iterator[str]:
     """Yield a text for a paused container, fewer task containers than Marathon lists, and a broken network.
 
     That is: each iptables chain that no longer leads to Docker's, no NAT for docker0 while containers run, and a
@@ -211,9 +211,9 @@ def _find_registry_trust_signs(site: Site, host: HostFacts) -> Iterator[str]:
         yield "Docker's settings do not name the registry"
 
 
-def _find_zookeeper_signs(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+def _find_zookeeper_signs(cluster: ExaminedCluster, host: HostFacts) -> Iterator[str]:
     """Yield a sign if the member reports as many connections in all as maxClientCnxns allows a single client."""
     settings = ZooCfg(text_of(host, zoo_cfg_path(cluster.site.on(host.name))) or "").values
-    stats = ensemble(cluster)[host.name].stats
+    stats = zookeeper_ensemble(cluster)[host.name].stats
     if stats and 0 < int(settings.get("maxClientCnxns", 60)) <= stats.connections:
         yield "as many connections as one client may have"

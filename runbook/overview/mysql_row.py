@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
-from runbook.cluster.causes import ClusterReading, Kind
+from runbook.cluster.causes import ExaminedCluster, Kind
 from runbook.errors import EndpointTimeout, RunbookError, SecretError, ServiceError
 from runbook.overview.parts import NAMED, PartStatus
 from runbook.secrets import mask_message
@@ -20,7 +20,7 @@ from runbook.views.findings import Finding, Severity
 MYSQL = "MySQL"
 
 
-def ask_mysql(cluster: ClusterReading, hosts: Collection[str] = ()) -> Iterator[PartStatus]:
+def ask_mysql(cluster: ExaminedCluster, hosts: Collection[str] = ()) -> Iterator[PartStatus]:
     """Yield the row, if the site has a MySQL that should run. The row `apps` reports a missing app. Raises nothing.
 
     The slaves among `hosts` log in too.
@@ -45,7 +45,7 @@ def ask_mysql(cluster: ClusterReading, hosts: Collection[str] = ()) -> Iterator[
             yield _build_unseen_row(error.message)
 
 
-def _add_logins_of_slaves(row: PartStatus, cluster: ClusterReading, hosts: Collection[str]) -> PartStatus:
+def _add_logins_of_slaves(row: PartStatus, cluster: ExaminedCluster, hosts: Collection[str]) -> PartStatus:
     """Return a healthy row as a warning if one of the slaves among `hosts` cannot log in."""
     if row.state is not Severity.OK:
         return row

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook._util.wording import first, plural
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.overview.daemon_states import UNKNOWN, failure_state, instance_state, master_state, slave_state
 from runbook.secrets import mask
@@ -23,8 +23,8 @@ from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import election, leader_state, master_views
 from runbook.services.registry.questions import is_read_only
-from runbook.services.zookeeper import questions as zookeeper
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.ensemble import Ensemble
+from runbook.services.zookeeper.questions import divergence, zookeeper_ensemble
 from runbook.site import Site
 from runbook.views.findings import Finding, Severity
 
@@ -60,16 +60,16 @@ class PartStatus:
         return {name: state for name, state in self.members.items() if state not in WELL}
 
 
-def ask_zookeeper(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield _add_data_divergence(zookeeper_status(zookeeper.ensemble(cluster)), cluster)
+def ask_zookeeper(cluster: ExaminedCluster) -> Iterator[PartStatus]:
+    yield _add_data_divergence(zookeeper_status(zookeeper_ensemble(cluster)), cluster)
 
 
-def _add_data_divergence(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+def _add_data_divergence(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     """If ZooKeeper's row is ok, compare the members' data, and return it as a warning if they differ."""
     if status.state is not Severity.OK:
         return status
     try:
-        has_diverged = bool(zookeeper.divergence(cluster))
+        has_diverged = bool(divergence(cluster))
     except ServiceError:
         return replace(status, summary=f"{status.summary}; their data could not be compared")
     if has_diverged:
@@ -77,7 +77,7 @@ def _add_data_divergence(status: PartStatus, cluster: ClusterReading) -> PartSta
     return status
 
 
-def ask_mesos(cluster: ClusterReading) -> Iterator[PartStatus]:
+def ask_mesos(cluster: ExaminedCluster) -> Iterator[PartStatus]:
     """Ask the masters, and yield their row and, if the site has slaves, the row of these."""
     yield _add_election_problems(masters_status(master_views(cluster), cluster.site.quorum), cluster)
     if not cluster.site.having("mesos_slave"):
@@ -88,7 +88,7 @@ def ask_mesos(cluster: ClusterReading) -> Iterator[PartStatus]:
         yield _build_unknown_row("slaves", error.message)
 
 
-def _add_election_problems(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+def _add_election_problems(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     """Return a healthy row of the masters as a warning if their election has problems, such as another quorum."""
     if status.state is not Severity.OK:
         return status
@@ -100,7 +100,7 @@ def _add_election_problems(status: PartStatus, cluster: ClusterReading) -> PartS
     return replace(status, state=Severity.WARNING, summary="; ".join([status.summary, *causes])) if causes else status
 
 
-def list_task_hosts(cluster: ClusterReading) -> set[str]:
+def list_task_hosts(cluster: ExaminedCluster) -> set[str]:
     """Return the names of the hosts on which Marathon lists a task; none if it does not answer."""
     if not cluster.site.having("marathon"):
         return set()
@@ -112,7 +112,7 @@ def list_task_hosts(cluster: ClusterReading) -> set[str]:
     return {names.get(task.host, task.host) for app in map(MarathonApp.of, apps) for task in app.tasks}
 
 
-def ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
+def ask_marathon(cluster: ExaminedCluster) -> Iterator[PartStatus]:
     """Ask Marathon, and yield its row and that of the apps, which is unknown if they cannot be listed."""
     yield _add_framework_problem(marathon_status(instance_views(cluster)), cluster)
     try:
@@ -121,7 +121,7 @@ def ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
         yield _build_unknown_row("apps", error.message)
 
 
-def _add_dying_apps(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+def _add_dying_apps(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     """Return the row of the apps as at least a warning if one keeps dying. Marathon's counts hide that."""
     if not any(has_just_failed(app, cluster.time) for app in listed_apps(cluster)):
         return status
@@ -138,7 +138,7 @@ def _add_dying_apps(status: PartStatus, cluster: ClusterReading) -> PartStatus:
     return replace(status, state=state, summary=summary, members={**status.members, **dict.fromkeys(names, DYING)})
 
 
-def _add_framework_problem(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+def _add_framework_problem(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     """Return Marathon's row as a problem if its framework is not active in Mesos. Its own answers hide that."""
     answering = [view for view in instance_views(cluster) if not view.problem]
     if not answering or not cluster.site.having("mesos_master"):
@@ -161,7 +161,7 @@ def framework_problem(framework_id: str | None, leader: ClusterState) -> str:
     return "its framework is not active in Mesos"
 
 
-def ask_registry(cluster: ClusterReading) -> Iterator[PartStatus]:
+def ask_registry(cluster: ExaminedCluster) -> Iterator[PartStatus]:
     """Ask the registry, and yield its row: ok, read-only, not serving or unknown."""
     site = cluster.site
     host = site.having("registry")[0].name

@@ -22,9 +22,10 @@ from typing import TYPE_CHECKING
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
-from runbook.cluster.causes import ClusterReading, question
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.diagnosis import Diagnosis, find_causes
-from runbook.cluster.causes.reading import PATIENCE
+from runbook.cluster.causes.examined_cluster import PATIENCE
+from runbook.cluster.cluster import question
 from runbook.hosts.ssh import time_limits
 from runbook.overview.parts import (
     NAMED,
@@ -41,7 +42,7 @@ from runbook.views.findings import DEAD_HOST_ID, Severity
 if TYPE_CHECKING:
     from runbook.overview.changed import Comparison
 
-Ask = Callable[[ClusterReading], Iterator[PartStatus]]
+Ask = Callable[[ExaminedCluster], Iterator[PartStatus]]
 
 _ASKS: Mapping[Role, Ask] = {
     "zookeeper": ask_zookeeper,
@@ -86,7 +87,7 @@ class ClusterStatus:
         `is_awaited` sets that limit without the search. `without` may name `mysql` and `hosts`, which then get no row.
         """
         patience = PATIENCE if explain or is_awaited else None
-        with time_limits.hurried(), ClusterReading(site, patience=patience) as cluster:
+        with time_limits.hurried(), ExaminedCluster(site, patience=patience) as cluster:
             status = _read_status(cluster, without, explain=explain)
             if not explain or _are_healthy(status.parts):
                 return status
@@ -113,7 +114,7 @@ class ClusterStatus:
         return {Severity.OK: 0, Severity.WARNING: 3}.get(self.state, 1)
 
 
-def _read_status(cluster: ClusterReading, without: Collection[str], *, explain: bool) -> ClusterStatus:
+def _read_status(cluster: ExaminedCluster, without: Collection[str], *, explain: bool) -> ClusterStatus:
     """Ask the services and read the hosts concurrently, and return the rows.
 
     With `explain`, the first unhealthy row starts the search for causes, whose result `cluster` caches.
@@ -151,7 +152,7 @@ def _read_status(cluster: ClusterReading, without: Collection[str], *, explain: 
 
 
 def _doubt_rows_of_dead_hosts(
-    parts: tuple[PartStatus, ...], diagnosis: Diagnosis, cluster: ClusterReading
+    parts: tuple[PartStatus, ...], diagnosis: Diagnosis, cluster: ExaminedCluster
 ) -> tuple[PartStatus, ...]:
     """Return the rows, with `ok` changed to a warning in each that includes a dead host or could not check it.
 
@@ -183,5 +184,5 @@ def _are_healthy(parts: Iterable[PartStatus]) -> bool:
 
 
 @question
-def _find_causes_once(cluster: ClusterReading) -> Diagnosis:
+def _find_causes_once(cluster: ExaminedCluster) -> Diagnosis:
     return find_causes(cluster)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.diagnosis import Diagnosis, run_rules
 from runbook.cluster.causes.rule import Rule
 from runbook.services.common.daemon.flags import Flags
@@ -54,7 +54,7 @@ _PROGRAMS = {"masters": MASTER, "slaves": SLAVE}
 _FLAGS = {mesos.QUORUM.id: "quorum", mesos.FOREIGN_IP.id: "ip"}
 
 
-def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, list[Finding]], list[Finding]]:
+def examine(cluster: ExaminedCluster, names: Sequence[str]) -> tuple[dict[str, list[Finding]], list[Finding]]:
     """Run the vital rules on some hosts. Return the faults by row, and what could not be examined. Raises nothing."""
     all_findings = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
     faults = {}
@@ -79,7 +79,7 @@ def _select_present_faults(diagnosis: Diagnosis) -> Iterator[Finding]:
         yield finding
 
 
-def _is_as_found(cluster: ClusterReading, part: str, finding: Finding) -> bool:
+def _is_as_found(cluster: ExaminedCluster, part: str, finding: Finding) -> bool:
     """Return whether a working cluster was adopted with this very fault. The daily check still reports it."""
     site, host = cluster.site, finding.subject
     if finding.id == registry_clients.UNTRUSTED.id:

@@ -12,7 +12,7 @@ from itertools import compress
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.areas import only_runs_tasks
 from runbook.cluster.causes.diagnosis import WORKERS_EXAMINED
 from runbook.errors import AuthenticationRefused, BecomeFailed, RunbookError
@@ -51,7 +51,7 @@ class Vitals:
     notes: Sequence[str] = ()
 
     @classmethod
-    def ask(cls, cluster: ClusterReading) -> Vitals:
+    def ask(cls, cluster: ExaminedCluster) -> Vitals:
         """Read the hosts. Raises nothing."""
         names = select_hosts_to_read(cluster.site)
         suspicions = run_concurrently(partial(is_suspect, cluster), names)
@@ -123,7 +123,7 @@ class Vitals:
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
 
 
-def _note_unreached_containers(cluster: ClusterReading, name: str) -> list[str]:
+def _note_unreached_containers(cluster: ExaminedCluster, name: str) -> list[str]:
     """Return a line for a host's containers that lack a setting of Docker. `glance` has read the facts."""
     if "docker" not in cluster.site.host(name).roles:
         return []
@@ -134,7 +134,7 @@ def _note_unreached_containers(cluster: ClusterReading, name: str) -> list[str]:
     return [f"{name}: {item.evidence}" for item in items if isinstance(item, Finding)]
 
 
-def _explain_failed_login(cluster: ClusterReading, name: str) -> str:
+def _explain_failed_login(cluster: ExaminedCluster, name: str) -> str:
     """Return why a host cannot be read; empty if it can."""
     try:
         cluster.host(name).need(Uname())

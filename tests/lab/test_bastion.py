@@ -15,13 +15,14 @@ from click.testing import CliRunner
 from rehearsal import Lab, Node
 from runbook._util.concurrency import poll
 from runbook.cli import main
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ForwardingForbidden
 from runbook.hosts.presence import Presence, listening
 from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.port_forward import forward_command
 from runbook.pages.board.connections import sources_of
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.client import four_letter_word
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from tests.support.lab.asking import Ask
 from tests.support.lab.bastion import firewalled
@@ -120,4 +121,4 @@ def test_refusals_of_the_real_sshd_are_told_apart(
             forbidden.enter_context(no_forwarding(ask, node))
         with pytest.raises(ForwardingForbidden, match="node2 forbids forwarding"):
             four_letter_word(address, port, "srvr")
-        assert len(Ensemble.ask(site).unknown) == len(lab.nodes)
+        assert len(zookeeper_ensemble(Cluster(site)).unknown) == len(lab.nodes)

@@ -15,12 +15,13 @@ import yaml
 import rehearsal as labs
 from rehearsal import Lab
 from rehearsal.waiting import until
+from runbook.cluster.cluster import Cluster
 from runbook.errors import CheckFailed, DriftFound, GateRefused, StepFailed
 from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Operate, changed, is_settled, sampled
@@ -83,7 +84,9 @@ def stopped_members(site: Site) -> tuple[str, ...]:
 
     A missing answer does not count: all followers close their connections when they lose the leader.
     """
-    return tuple(member.host for member in Ensemble.ask(site).members if not (member.runs or member.silent))
+    return tuple(
+        member.host for member in zookeeper_ensemble(Cluster(site)).members if not (member.runs or member.silent)
+    )
 
 
 def task_ids(site: Site) -> set[str]:
@@ -135,7 +138,7 @@ def test_three_hosts_become_five_and_three_again(
     ask(node5, "mkdir -p /var/lib/zookeeper/version-2; touch /var/lib/zookeeper/version-2/snapshot.1")
     with pytest.raises(StepFailed, match="node5: /var/lib/zookeeper/version-2 has data"):
         operate("change_members", five, previous=str(site.file))
-    assert len(Ensemble.ask(grown).followers) == 3
+    assert len(zookeeper_ensemble(Cluster(grown)).followers) == 3
     wait_for(lambda: is_settled(site))
     ask(node5, "rm -r /var/lib/zookeeper/version-2")
 
@@ -164,7 +167,10 @@ def test_lost_host_is_replaced(operate: Operate, variant: Variant, site: Site, l
 
 
 def test_leaders_are_replaced_while_they_run(operate: Operate, variant: Variant, site: Site) -> None:
-    leaders = {"zookeeper": Ensemble.ask(site).leaders[0].host, "mesos_master": MasterEnsemble.ask(site).leader}
+    leaders = {
+        "zookeeper": zookeeper_ensemble(Cluster(site)).leaders[0].host,
+        "mesos_master": MasterEnsemble.ask(site).leader,
+    }
     hosts: dict[str, dict[str, Any]] = {"node5": {"roles": list(leaders), "myid": 5}}
     for host in site.hosts:
         roles = [role for role in host.roles if leaders.get(role) != host.name]
@@ -188,7 +194,7 @@ def test_reconfig_restarts_no_member(operate: Operate, variant: Variant, site: S
     for before, after, followers in ((site.file, five, 4), (five, site.file, 2)):
         journal = operate("change_members", after, previous=str(before))
         assert {("zookeeper", f"reconfig server.{myid}") for myid in (4, 5)} <= journal.steps("changed").keys()
-        assert len(Ensemble.ask(Site.load(five)).followers) == followers
+        assert len(zookeeper_ensemble(Cluster(Site.load(five))).followers) == followers
         assert operate("change_members", after, previous=str(before)).outcome == "ok"
         assert not operate(1, after, "plan").steps("would change")
     assert [ask(node, "pgrep java") for node in larger.nodes[:3]] == pids

@@ -15,11 +15,13 @@ import pytest
 import yaml
 
 from rehearsal import Lab
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.checks import Ensemble, commits
+from runbook.services.zookeeper.checks import commits
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
@@ -108,14 +110,14 @@ def converge(open_chapter: Open, file: Path, mode: str = "apply", *, yes: bool =
 def epoch(file: Path) -> int:
     site = Site.load(file)
     commits(site)
-    (leader,) = Ensemble.ask(site).leaders
+    (leader,) = zookeeper_ensemble(Cluster(site)).leaders
     assert leader.stats is not None
     return leader.stats.epoch
 
 
 def down_after_reboot(file: Path) -> list[str]:
     site = Site.load(file)
-    with ClusterReading(site, patience=None) as cluster:
+    with ExaminedCluster(site, patience=None) as cluster:
         return [host.name for host in site.hosts if ZooKeeperOnHost(cluster, cluster.host(host.name)).why_not_at_boot()]
 
 
@@ -137,7 +139,7 @@ def test_a_restart_keeps_the_user_and_needs_no_mntr(open_chapter: Open, variant:
     for node in lab.nodes[:3]:
         ask(node, f"sed -i s/^4lw.*/4lw.commands.whitelist=srvr/ {CONF}/zoo.cfg")
     assert "changed" in converge(open_chapter, variant())
-    assert Ensemble.ask(Site.load(variant())).leaders[0].refuses_mntr
+    assert zookeeper_ensemble(Cluster(Site.load(variant()))).leaders[0].refuses_mntr
     assert [ask(node, f"find {DATA}/version-2 {ROOT}/logs {ROOT}/run -user root") for node in lab.nodes[:3]] == [""] * 3
 
 
@@ -154,7 +156,7 @@ def test_the_unit_takes_over_with_one_election(open_chapter: Open, variant: Vari
     for left in (f"rm -r {ROOT}/run", f"echo 1 > {ROOT}/run/zookeeper_server.pid"):
         ask(node, f"systemctl stop zookeeper; {left}; systemctl start zookeeper")
         assert ask(node, f"stat -c %U /proc/{PID}") == "second"
-    wait_for(lambda: Ensemble.ask(Site.load(file)).complete().holds)
+    wait_for(lambda: zookeeper_ensemble(Cluster(Site.load(file))).complete().holds)
 
 
 def test_a_changed_heap_is_drift_and_needs_a_gate(open_chapter: Open, variant: Variant, lab: Lab, ask: Ask) -> None:
@@ -193,4 +195,4 @@ def test_the_hint_for_an_empty_log_in_data_log_dir(open_chapter: Open, variant: 
     assert (DATA in finding.way_out, stopped.id) == (False, "daemon.stopped")
     ask(node, finding.command.partition(" && ")[0])
     assert "changed" in converge(open_chapter, file)
-    assert Ensemble.ask(Site.load(file)).complete().holds
+    assert zookeeper_ensemble(Cluster(Site.load(file))).complete().holds

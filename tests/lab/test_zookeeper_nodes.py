@@ -12,9 +12,10 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.security import make_acl, make_digest_acl
 
 from rehearsal import Lab, Node
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ChapterFailed, CheckFailed, DriftFound, StepFailed
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Journal, Open, changed
@@ -83,7 +84,7 @@ def test_a_rolling_restart_never_loses_the_quorum(open_chapter: Open, site: Site
     """A leader without a quorum steps down, so that each loss of the quorum would begin a further epoch."""
     for node in lab.nodes:
         ask(node, f"touch {CFG}")
-    (leader,) = Ensemble.ask(site).leaders
+    (leader,) = zookeeper_ensemble(Cluster(site)).leaders
     assert leader.stats is not None
     states: list[str] = []
     with client(site) as zookeeper:
@@ -94,7 +95,7 @@ def test_a_rolling_restart_never_loses_the_quorum(open_chapter: Open, site: Site
         assert zookeeper.exists("/watched")
         assert KazooState.LOST not in states
     assert {step.status.value for step in result} == {"changed"}
-    (successor,) = Ensemble.ask(site).leaders
+    (successor,) = zookeeper_ensemble(Cluster(site)).leaders
     assert successor.stats is not None
     assert successor.stats.epoch == leader.stats.epoch + 1
     started = {node.name: float(ask(node, f"stat -c %.Y {DATA}/zookeeper_server.pid")) for node in lab.nodes}

@@ -4,8 +4,8 @@ An entry is a module below `runbook/`. Names after it select its classes and fun
 """
 
 ARITHMETIC = (
-    "services/zookeeper/checks.py majority can_spare can_spare_former does_without _count_quorum_without",
-    "services/zookeeper/checks.py _check_group_quorum_without",
+    "services/zookeeper/ensemble.py majority can_spare can_spare_former does_without _count_quorum_without",
+    "services/zookeeper/ensemble.py _check_group_quorum_without",
     "services/zookeeper/config.py is_quorum",
     "services/zookeeper/data_first.py _is_quorum",
     "services/zookeeper/running.py refuse_split _refuse_unread",
@@ -20,7 +20,7 @@ ARITHMETIC = (
 AREAS = {
     "quorums": (
         *ARITHMETIC,
-        "services/zookeeper/checks.py Ensemble presence -table -_build_outcome",
+        "services/zookeeper/ensemble.py Ensemble presence -table -_build_outcome",
         "services/zookeeper/guard.py",
         "services/zookeeper/data_first.py",
         "services/mesos/master/checks.py MasterEnsemble catching_up _may_be_copying -table -_tabulate_masters",

@@ -26,7 +26,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.ensemble import Ensemble
 
 from . import approvers, bad_values, bastion, failing_apps, full_disk, outages, own_apps, search, traps
 from .simulation import Patching, simulated

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import check_name, check_path
 from runbook.hosts.facts import HostFacts
@@ -25,7 +26,7 @@ from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.zookeeper import config, running
 from runbook.services.zookeeper import steps as zookeeper
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from runbook.store import store
 from runbook.views import tables
@@ -67,6 +68,14 @@ def _observation(function: Callable[..., Any]) -> Callable[..., Any]:
     return _remembered(function, key, size=50)
 
 
+def _observed_answer(ask: Callable[..., Any]) -> Callable[..., Any]:
+    """Return the function of a question as an `_observation`. A diagnosis always asks: it notes who has answered."""
+    observe = _observation(lambda site, **options: ask(Cluster(site), **options))
+    return lambda cluster, **options: (
+        observe(cluster.site, **options) if type(cluster) is Cluster else ask(cluster, **options)
+    )
+
+
 def _copied(function: Callable[..., Any]) -> Callable[..., Any]:
     return lambda *arguments: function(*arguments).copy()
 
@@ -105,7 +114,8 @@ _METHODS = [
     (Site, "check_secrets", _remembered(Site.check_secrets, lambda site, chapters: (id(site), *chapters))),
     (config.ZooCfg, "parse", _remembered(config.ZooCfg.parse, lambda *arguments: repr(arguments))),
     (config.ServerLine, "parse", functools.cache(config.ServerLine.parse)),
-    *((kind, "ask", _observation(kind.ask)) for kind in (Ensemble, MasterEnsemble, Registrations)),
+    *((kind, "ask", _observation(kind.ask)) for kind in (MasterEnsemble, Registrations)),
+    *((asked, "ask", _observed_answer(asked.ask)) for asked in (zookeeper_ensemble,)),
     (Flags, "read", _remembered(Flags.read, _of_reading, size=50)),
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
     (shared_facts, "astuple", functools.cache(shared_facts.astuple)),

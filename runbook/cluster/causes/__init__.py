@@ -3,7 +3,7 @@
     STOPPED = KnownCause("docker.stopped", "Docker is stopped", hint=..., on_host="systemctl start docker", source=...)
 
     @host_rule(Area.DOCKER, "Docker's unit", STOPPED)
-    def unit(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+    def unit(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         if host.need(Unit("docker")).active == "inactive":
             yield STOPPED.finding(host.name, "docker.service is inactive")
 
@@ -15,7 +15,6 @@ from runbook.cluster.causes.cause import Basis as Basis
 from runbook.cluster.causes.cause import Kind as Kind
 from runbook.cluster.causes.cause import KnownCause as KnownCause
 from runbook.cluster.causes.cause import logged as logged
-from runbook.cluster.causes.reading import ClusterReading as ClusterReading
-from runbook.cluster.causes.reading import question as question
+from runbook.cluster.causes.examined_cluster import ExaminedCluster as ExaminedCluster
 from runbook.cluster.causes.rule import cluster_rule as cluster_rule
 from runbook.cluster.causes.rule import host_rule as host_rule

@@ -15,8 +15,8 @@ from runbook.cluster.causes.cause import Kind, KnownCause
 from runbook.cluster.causes.commands import for_platform
 from runbook.cluster.causes.deferring import NotReadYet, deferred, read_together
 from runbook.cluster.causes.doubts import NO_ACCESS, Doubts, RuleFinding
+from runbook.cluster.causes.examined_cluster import ExaminedCluster
 from runbook.cluster.causes.gaps import Contacts, note_failure, noting
-from runbook.cluster.causes.reading import ClusterReading
 from runbook.cluster.causes.roots import PlacedFinding, with_consequences
 from runbook.cluster.causes.rule import CannotTell, Rule
 from runbook.errors import RunbookError
@@ -88,12 +88,12 @@ class Diagnosis:
         return {"findings": findings, "ruled_out": dict(self.ruled_out), "not_examined": not_examined}
 
 
-def check_everything(cluster: ClusterReading) -> Diagnosis:
+def check_everything(cluster: ExaminedCluster) -> Diagnosis:
     """Run all rules, including those that only find risks, on all hosts. Raises nothing."""
     return run_rules(cluster, all_rules(), [host.name for host in cluster.site.hosts])
 
 
-def run_rules(cluster: ClusterReading, rules: Iterable[Rule], hosts: Collection[str]) -> Diagnosis:
+def run_rules(cluster: ExaminedCluster, rules: Iterable[Rule], hosts: Collection[str]) -> Diagnosis:
     """Run some rules for the cluster as a whole and for the hosts with these names. Raises nothing."""
     run = _Run(cluster, list(rules))
     run.examine([None, *hosts])
@@ -101,7 +101,7 @@ def run_rules(cluster: ClusterReading, rules: Iterable[Rule], hosts: Collection[
 
 
 def find_causes(
-    cluster: ClusterReading, areas: Iterable[Area] = Area, hosts: Collection[str] | None = None
+    cluster: ExaminedCluster, areas: Iterable[Area] = Area, hosts: Collection[str] | None = None
 ) -> Diagnosis:
     """Search some areas for the cause of a trouble. Raises nothing.
 
@@ -130,7 +130,7 @@ def confirmed_causes(
     """
 
     def search() -> Diagnosis:
-        with ClusterReading(site, hosts, patience=None) as cluster:
+        with ExaminedCluster(site, hosts, patience=None) as cluster:
             return find_causes(cluster, areas, names)
 
     return cache.confirmed(search, _blames_only_silent_hosts)
@@ -155,7 +155,7 @@ class _RuleResult:
 class _Run:
     """One run of some rules, with the results so far."""
 
-    def __init__(self, cluster: ClusterReading, rules: Sequence[Rule]) -> None:
+    def __init__(self, cluster: ExaminedCluster, rules: Sequence[Rule]) -> None:
         self._cluster = cluster
         self._rules = rules
         self._examined: set[str | None] = set()
@@ -311,7 +311,7 @@ def _attach_gauge(finding: Finding, gauge: Gauge) -> Finding:
     return replace(finding, items=(gauge.name,), measure=min(gauge.share, 1e9))  # JSON has no infinity
 
 
-def _drop_refused_apply(cluster: ClusterReading, finding: Finding) -> Finding:
+def _drop_refused_apply(cluster: ExaminedCluster, finding: Finding) -> Finding:
     """Return `finding`; without its apply command if the guard of that chapter would refuse it."""
     offer = finding.command
     if not isinstance(offer, ApplyCommand) or offer.chapter not in chapter_guards():

@@ -10,7 +10,7 @@ from runbook.cluster.causes.areas import Area
 from runbook.cluster.causes.cause import KnownCause
 
 if TYPE_CHECKING:
-    from runbook.cluster.causes.reading import ClusterReading
+    from runbook.cluster.causes.examined_cluster import ExaminedCluster
     from runbook.hosts.facts import HostFacts
     from runbook.views.findings import Finding
     from runbook.views.headroom import Gauge
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 Judged: TypeAlias = "Iterable[Finding | Gauge]"
 """What a rule yields. A gauge is a measured value with its limit, which the daily check draws."""
 
-ChapterGuard: TypeAlias = "Callable[[ClusterReading, Finding, str, bool], Finding]"
+ChapterGuard: TypeAlias = "Callable[[ExaminedCluster, Finding, str, bool], Finding]"
 """Returns a finding that offers an apply, without that command if the chapter would refuse it.
 
 It also gets the name of the host concerned, and whether the apply selects only that host. It reads as a rule does.
@@ -49,13 +49,13 @@ class Rule:
 
 def cluster_rule(
     area: Area, title: str, *causes: KnownCause, foresees: bool = False
-) -> Callable[[Callable[[ClusterReading], Judged]], Rule]:
+) -> Callable[[Callable[[ExaminedCluster], Judged]], Rule]:
     """Declare a rule that runs once, if a host of the site has the role of the area."""
     return lambda function: Rule(area, title, causes, function, False, foresees)
 
 
 def host_rule(
     area: Area, title: str, *causes: KnownCause, foresees: bool = False
-) -> Callable[[Callable[[ClusterReading, HostFacts], Judged]], Rule]:
+) -> Callable[[Callable[[ExaminedCluster, HostFacts], Judged]], Rule]:
     """Declare a rule that runs for each host that has the role of the area."""
     return lambda function: Rule(area, title, causes, function, True, foresees)

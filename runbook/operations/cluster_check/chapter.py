@@ -13,7 +13,7 @@ import msgspec
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.decoding import from_builtins
-from runbook.cluster.causes import ClusterReading, baseline
+from runbook.cluster.causes import ExaminedCluster, baseline
 from runbook.cluster.causes.baseline import Baseline
 from runbook.cluster.causes.diagnosis import Diagnosis, check_everything, for_site
 from runbook.cluster.causes.thresholds import Thresholds
@@ -68,7 +68,7 @@ class ClusterCheck(Operation):
             emit_note(Note.warning(f"{problem.place}: {problem.field}: {problem.message}; {problem.hint}"))
         latest = time.time() - self.arguments.baseline_hours * 3600
         earlier = Baseline.before(self.directory.absolute(), self.site.name, latest)
-        cluster = ClusterReading(self.site, self.hosts(), limits=self.arguments, baseline=earlier, patience=None)
+        cluster = ExaminedCluster(self.site, self.hosts(), limits=self.arguments, baseline=earlier, patience=None)
         diagnosis = check_everything(cluster)
         self.store(baseline.NAME, lambda: measured(cluster))
         self._record_docker_versions(cluster)
@@ -146,7 +146,7 @@ class ClusterCheck(Operation):
             raise DriftFound("\n".join(finding.summary for finding in alarms), alarms[0].hint, result=result)
         return result
 
-    def _record_docker_versions(self, cluster: ClusterReading) -> None:
+    def _record_docker_versions(self, cluster: ExaminedCluster) -> None:
         """Ask each host with Docker for its version, and put those that answer into the record."""
         names = [host.name for host in self.site.having("docker")]
         answers = run_concurrently(lambda name: cluster.host(name)[ProgramVersion("docker")], names)

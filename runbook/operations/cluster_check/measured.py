@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from runbook._util.concurrency import run_concurrently
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.system import BOOT_ID
@@ -13,7 +13,7 @@ from runbook.services.platform.rules.disks import INODES, SPACE, log_sizes, used
 from runbook.services.platform.rules.new_errors import STORED, collect_fingerprints
 
 
-def measured(cluster: ClusterReading) -> dict[str, Any]:
+def measured(cluster: ExaminedCluster) -> dict[str, Any]:
     """Return the numbers in the form that `Baseline` reads.
 
     For each host that answered: `boot`, the id of its last start; `disk`, used kB, and `inodes`, used inodes, by mount
@@ -24,7 +24,7 @@ def measured(cluster: ClusterReading) -> dict[str, Any]:
     return {"time": cluster.time, "hosts": {name: host for name, host in zip(names, numbers, strict=True) if host}}
 
 
-def _measure_host(cluster: ClusterReading, host: HostFacts) -> dict[str, Any] | None:
+def _measure_host(cluster: ExaminedCluster, host: HostFacts) -> dict[str, Any] | None:
     """Return a host's boot id, disk usage, log sizes and error fingerprints; None if the host cannot be read."""
     site = cluster.site
     try:

@@ -12,7 +12,7 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural, size
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.diagnosis import find_causes
 from runbook.engine.hosts import Output
 from runbook.engine.probes import skew
@@ -102,7 +102,7 @@ class CollectDiagnostics(Operation):
         happened = sorted((item for host in collected for item in host.incidents), key=lambda item: item.first)
         answering = [host.host for host in collected if not host.error]
         self._findings = (
-            *find_causes(ClusterReading(self.site, self.hosts()), hosts=answering).findings(self.site.name),
+            *find_causes(ExaminedCluster(self.site, self.hosts()), hosts=answering).findings(self.site.name),
             *(finding for host in collected for finding in host.findings),
             *map(findings.of_incident, happened),
         )

@@ -14,6 +14,7 @@ from ipaddress import ip_address, ip_network
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.gates.cost import GateCost
 from runbook.engine.gates.request import GateRequest
 from runbook.errors import NoLeader
@@ -28,7 +29,7 @@ from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import duration, flag_value
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
 
@@ -82,7 +83,7 @@ class ClusterSnapshot:
         """Ask the running daemons, because their time-outs are not in the parameters. Raises ServiceError."""
         registrations = Registrations.ask(site)
         tick: float = max(site.values_in_use("zookeeper.tick_time")) / 1000
-        zookeeper = next((member.host for member in Ensemble.ask(site).leaders), None)
+        zookeeper = next((member.host for member in zookeeper_ensemble(Cluster(site)).leaders), None)
         master, marathon = MasterEnsemble.ask(site).leader, Instances.ask(site).leader
         if not (zookeeper and master and marathon and registrations.cluster):
             raise NoLeader("ZooKeeper, Mesos or Marathon has no leader", "run the operation cluster_check")

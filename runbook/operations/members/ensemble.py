@@ -16,6 +16,7 @@ from functools import partial
 from kazoo.exceptions import ConnectionLoss, NoAuthError
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster, reading_over
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.diff import before_after
@@ -30,10 +31,12 @@ from runbook.operations.members import steps
 from runbook.operations.members.transition import EnsembleStage, Members, Transition, check_restarts
 from runbook.operations.operation import Operation
 from runbook.services.common.zookeeper_session import session
-from runbook.services.zookeeper.checks import Ensemble, commits
+from runbook.services.zookeeper.checks import commits
 from runbook.services.zookeeper.config import ZooCfg, member_differences, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.ensemble import Ensemble
 from runbook.services.zookeeper.install import installation
 from runbook.services.zookeeper.member_service import MemberService
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters, Site
@@ -81,7 +84,9 @@ class EnsembleOperation(Operation):
                 self._run_stage(stage, dynamic)
             if stage.leaving and stage.leaving.name in data:
                 site, directories = self._build_site_with(stage.after), data[stage.leaving.name]
-                retired = steps.retired_member(site.on(stage.leaving), self.hosts().record, directories, self._alive)
+                retired = steps.retired_member(
+                    site.on(stage.leaving), self.hosts().record, directories, reading_over(self._alive)
+                )
                 self.on([stage.leaving]).apply(retired)
 
     def _order_joining(self, staying: Mapping[str, RunningMember]) -> list[str]:
@@ -99,7 +104,9 @@ class EnsembleOperation(Operation):
         if len(leaving) < 2:
             return [host.name for host in leaving]
         alive = self._read_members(change.alive(leaving))
-        serving = {member.host for member in Ensemble.ask(change.overlap("zookeeper")).members if member.stats}
+        serving = {
+            member.host for member in zookeeper_ensemble(Cluster(change.overlap("zookeeper"))).members if member.stats
+        }
 
         def rank(host: HostParameters) -> tuple[int, ...]:
             is_alive = host.name in alive
@@ -114,7 +121,9 @@ class EnsembleOperation(Operation):
             return
         if dynamic:
             require_reconfig(staying)
-        for version in {member.stats.version for member in Ensemble.ask(self.site).members if member.stats}:
+        for version in {
+            member.stats.version for member in zookeeper_ensemble(Cluster(self.site)).members if member.stats
+        }:
             if not dynamic:
                 check_restarts(version)
             for stage in stages:
@@ -171,7 +180,7 @@ class EnsembleOperation(Operation):
         """Install, configure and start a new member, and wait until it follows the leader. Refuses foreign data."""
         site, member = self._build_site_with(stage.after).on(host), self._read_members((host,))[host.name]
         if not (member.pid and dynamic and member.config.dynamic_file):  # otherwise ZooKeeper maintains its files
-            self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
+            self.wait_until("a member leads", lambda: zookeeper_ensemble(Cluster(site)).led())
             # A member that returns still has the list from before it left, but no myid.
             if not (member.myid == str(host.myid) and self._has_member_list(member.config, stage.after)):
                 for directory in steps.data_directories(site, host.name, member.config):
@@ -217,18 +226,18 @@ class EnsembleOperation(Operation):
             return
         ensemble = self._ask_ensemble(site)
         if not all(_check_can_spare(ensemble, other).holds for other in stage.staying):
-            self.on([host]).apply([service(site.on(host), hosts=self._alive)])
+            self.on([host]).apply([service(site.on(host), afresh=reading_over(self._alive))])
             self.wait_until(f"{host.name} serves", lambda: _check_serves(site, host))
 
     def _hand_over(self, site: Site, host: HostParameters) -> None:
         """If a leaving member leads, stop it until another leads, then start it. Members follow no unlisted leader."""
-        self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
-        if Ensemble.ask(site)[host.name].mode != "leader":
+        self.wait_until("a member leads", lambda: zookeeper_ensemble(Cluster(site)).led())
+        if zookeeper_ensemble(Cluster(site))[host.name].mode != "leader":
             return
-        running = service(site.on(host), hosts=self._alive)
+        running = service(site.on(host), afresh=reading_over(self._alive))
         try:
             self.on([host]).apply([replace(running, running=False)])
-            self.wait_until("another member leads", lambda: Ensemble.ask(site).led())
+            self.wait_until("another member leads", lambda: zookeeper_ensemble(Cluster(site)).led())
         finally:
             self.on([host]).apply([running])
         self.wait_until(f"{host.name} serves", lambda: _check_serves(site, host))
@@ -239,10 +248,10 @@ class EnsembleOperation(Operation):
         assert host is not None
         key = f"server.{host.myid}"
         self.run_step(Reconfiguration(key, server_lines(site).get(key, ""), site.zookeeper.client_port), site)
-        self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
+        self.wait_until("a member leads", lambda: zookeeper_ensemble(Cluster(site)).led())
 
     def _build_service_step(self, site: Site, stage: EnsembleStage) -> MemberService:
-        return service(site, hosts=self._alive, former=self._get_lost_member(stage))
+        return service(site, afresh=reading_over(self._alive), former=self._get_lost_member(stage))
 
     def _get_lost_member(self, stage: EnsembleStage) -> HostParameters | None:
         return stage.leaving if stage.leaving and stage.leaving.name in self._transition.lost else None
@@ -291,7 +300,7 @@ def _check_can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:
 
 def _check_serves(site: Site, host: HostParameters) -> CheckOutcome:
     """Check that the member on `host` serves requests, and that the ensemble has a leader."""
-    ensemble = Ensemble.ask(site)
+    ensemble = zookeeper_ensemble(Cluster(site))
     if ensemble[host.name].stats is not None:
         return ensemble.led()
     hint = "read its log; check that all other members serve, and that it reaches their quorum and election ports"

@@ -6,6 +6,7 @@ import posixpath
 from dataclasses import replace
 from functools import partial
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import Step
 from runbook.errors import StepFailed
@@ -45,14 +46,14 @@ def data_directories(site: Site, host: str, config: ZooCfg) -> tuple[str, ...]:
 
 
 def retired_member(
-    site: Site, record: str, directories: tuple[str, ...] = (), hosts: Hosts | None = None
+    site: Site, record: str, directories: tuple[str, ...] = (), afresh: Afresh = Cluster
 ) -> tuple[Step, ...]:
     """Return the steps that stop a member of ZooKeeper for good: it does not start without its myid.
 
-    It stops only if the members of `site` have a quorum of their own; `hosts` are the connections for that check.
+    It stops only if the members of `site` have a quorum of their own; `afresh` makes the readings of that check.
     `directories` are its `data_directories`; by default it has only that of the snapshots.
     """
-    stopped = replace(zookeeper.service(site, hosts=hosts), running=False)
+    stopped = replace(zookeeper.service(site, afresh=afresh), running=False)
     set_aside = (_build_set_aside_step(directory, record) for directory in directories or [zookeeper_data(site)])
     disabled = (boot.disabled(),) if site.zookeeper.start_at_boot else ()
     return stopped, *disabled, Absent(myid_path(site)), *set_aside

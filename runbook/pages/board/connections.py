@@ -9,6 +9,7 @@ from functools import cache
 from typing import Any, cast
 
 from runbook.cluster.causes.diagnosis import Diagnosis
+from runbook.cluster.cluster import Cluster
 from runbook.hosts.ssh import routes
 from runbook.overview.status import ClusterStatus
 from runbook.pages.board import readers
@@ -16,6 +17,7 @@ from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MarathonEvent, MesosState
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
+from runbook.services.zookeeper.questions import monitored_members
 from runbook.site import Role, Site
 
 Changed = Callable[[Source[Any]], None]
@@ -37,7 +39,7 @@ def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sour
         return any(name in only for name in names) if only else bool(site.having(role))
 
     if needs("zookeeper", "zookeeper"):
-        add("zookeeper", lambda publish: publish(readers.zookeeper_members(site)), 5.0)
+        add("zookeeper", lambda publish: publish(monitored_members(Cluster(site))), 5.0)
     if needs("mesos_master", "masters", "mesos"):
         ensemble, masters = masters_of(site), masters_of(site)
         add("masters", lambda publish: publish(readers.mesos_masters(site, ensemble)), 5.0, ensemble)

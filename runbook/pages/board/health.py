@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.overview.daemon_states import SILENT, UNKNOWN, failure_state, instance_state, master_state
 from runbook.pages.board.sources import Reading
-from runbook.pages.board.state import Containers, MarathonState, MastersState, MemberState, MesosState, RegistryState
+from runbook.pages.board.state import Containers, MarathonState, MastersState, MesosState, RegistryState
 from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
+from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.site import Role, Site
 from runbook.views.findings import DEAD_HOST_ID
 
@@ -18,7 +19,7 @@ from runbook.views.findings import DEAD_HOST_ID
 class ClusterReadings:
     """The last reading of each source."""
 
-    zookeeper: Reading[Sequence[MemberState]] = field(default_factory=Reading)
+    zookeeper: Reading[Sequence[EnsembleMember]] = field(default_factory=Reading)
     masters: Reading[MastersState] = field(default_factory=Reading)
     mesos: Reading[MesosState] = field(default_factory=Reading)
     marathon: Reading[MarathonState] = field(default_factory=Reading)

@@ -15,9 +15,10 @@ from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.overview.daemon_states import failure_state, instance_state, master_state
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.sources import Reading
-from runbook.pages.board.state import MarathonState, MastersState, MemberState, WaitingApp
+from runbook.pages.board.state import MarathonState, MastersState, WaitingApp
 from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
+from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.views.marks import MARKS, UNFINISHED, mark_of
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
@@ -108,19 +109,15 @@ def _format_number(value: int | None) -> str:
     return "–" if value is None else f"{value:,}"
 
 
-def members(ensemble: Sequence[MemberState], labels: Labels) -> Markup:
+def members(ensemble: Sequence[EnsembleMember], labels: Labels) -> Markup:
     """Return an HTML table of the ensemble's members."""
-    rows = [
-        (member.host, badge(failure_state(member.error)), *[""] * 5)
-        if member.error
-        else (
-            member.host,
-            badge(member.mode),
-            f"0x{member.zxid:x}",
-            *map(_format_number, (member.outstanding, member.watches, member.connections, member.znodes)),
-        )
-        for member in ensemble
-    ]
+    rows = []
+    for member in ensemble:
+        if member.error:
+            rows.append((member.host, badge(failure_state(member.error)), *[""] * 5))
+        elif stats := member.stats:
+            numbers = member.count("outstanding_requests"), member.count("watch_count"), stats.connections, stats.znodes
+            rows.append((member.host, badge(stats.mode), f"0x{stats.zxid:x}", *map(_format_number, numbers)))
     head = [labels(name) for name in ("host", "mode", "zxid", "outstanding", "watches", "connections", "znodes")]
     return heading(labels("zookeeper")) + table(head, rows, numbers=(2, 3, 4, 5, 6))
 

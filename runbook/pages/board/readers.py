@@ -9,9 +9,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import duration
-from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
+from runbook.errors import ServiceError
 from runbook.hosts.facts import Unknown
 from runbook.pages.board.sources import Publish
 from runbook.pages.board.state import (
@@ -19,7 +18,6 @@ from runbook.pages.board.state import (
     MarathonEvent,
     MarathonState,
     MastersState,
-    MemberState,
     MesosState,
     RegistryState,
     RepositoryRecord,
@@ -36,8 +34,7 @@ from runbook.services.marathon.rules.scheduling import find_dying_apps
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import names_of_slaves
-from runbook.services.zookeeper.client import four_letter_word, parse_mntr, parse_srvr
-from runbook.site import HostParameters, Site
+from runbook.site import Site
 
 if TYPE_CHECKING:
     from runbook.engine.hosts import Hosts
@@ -49,29 +46,6 @@ REPOSITORIES = 1000
 """Maximum number of repositories whose images are read: each costs several requests."""
 EXPLAINED = 20
 """Maximum number of waiting apps for which a reason is determined: each app is compared with all slaves."""
-
-
-def zookeeper_members(site: Site) -> Sequence[MemberState]:
-    """Ask each ZooKeeper member, and return their states. One that does not answer gets a state with `error`."""
-    port = site.zookeeper.client_port
-
-    def ask(host: HostParameters) -> MemberState:
-        """Return a member's state from its answers to `srvr` and `mntr`, or with the error of `srvr`."""
-        try:
-            stats = parse_srvr(four_letter_word(host.address, port, "srvr"))
-        except RunbookError as error:
-            return MemberState(host.name, error=error)
-        counts: Mapping[str, str] = {}
-        with suppress(UnexpectedAnswer):  # `mntr` may be missing in 4lw.commands.whitelist
-            counts = parse_mntr(four_letter_word(host.address, port, "mntr"))
-
-        def count(name: str) -> int | None:
-            return int(counts[name]) if name in counts else None
-
-        outstanding, watches = count("outstanding_requests"), count("watch_count")
-        return MemberState(host.name, stats.mode, stats.zxid, outstanding, watches, stats.connections, stats.znodes)
-
-    return run_concurrently(ask, site.having("zookeeper"))
 
 
 def mesos_masters(site: Site, masters: Masters) -> MastersState:

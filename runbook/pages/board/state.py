@@ -15,22 +15,6 @@ from runbook.services.mesos.model import ClusterState, SlaveRecord
 if TYPE_CHECKING:
     from runbook.services.docker.client import ContainerRecord
 
-# ZooKeeper
-
-
-@dataclass(frozen=True)
-class MemberState:
-    """What one member of the ensemble reports; `error` if it does not answer. Unknown counts are None."""
-
-    host: str
-    mode: str = ""
-    zxid: int = 0
-    outstanding: int | None = None
-    watches: int | None = None
-    connections: int | None = None
-    znodes: int | None = None
-    error: RunbookError | None = None
-
 
 # Mesos
 

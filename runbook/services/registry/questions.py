@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from runbook.cluster.causes import Area, ClusterReading, question
-from runbook.cluster.causes.gaps import note
+from runbook.cluster.cluster import Cluster, question
 from runbook.errors import ServiceError
 from runbook.services.common.http.client import Timeouts
 from runbook.services.registry.client import Registry
 
 
 @question
-def is_read_only(cluster: ClusterReading) -> bool:
+def is_read_only(cluster: Cluster) -> bool:
     """Return whether the registry refuses writes, and record if it answered. Raises ServiceError, SecretError."""
     timeouts = Timeouts(read=cluster.patience) if cluster.patience else None
     host = cluster.site.having("registry")[0].name
@@ -19,7 +18,7 @@ def is_read_only(cluster: ClusterReading) -> bool:
             registry.ping()
             refuses_writes = registry.is_read_only()
     except ServiceError as error:
-        note(Area.REGISTRY, host, error)
+        cluster.note("registry", host, error)
         raise
-    note(Area.REGISTRY, host, refuses_writes)
+    cluster.note("registry", host, refuses_writes)
     return refuses_writes

@@ -9,6 +9,7 @@ import pandas as pd
 from IPython.display import display
 
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.first_pass import FreshFactsNeeded
 from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
@@ -27,7 +28,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.reverting import name_leftover
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
-from runbook.services.zookeeper.checks import Ensemble, declare_test_znodes, read_alike, written_and_read
+from runbook.services.zookeeper.checks import declare_test_znodes, read_alike, written_and_read
 from runbook.services.zookeeper.connection import connection_steps, readers
 from runbook.services.zookeeper.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.foreign import foreign_findings
@@ -35,6 +36,7 @@ from runbook.services.zookeeper.guard import FILES_FIRST
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, foresee_canary, without_restart
 from runbook.services.zookeeper.member import newest_log
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import (
     RunningMember,
     ensemble_of,
@@ -183,17 +185,17 @@ class ZooKeeper(Chapter):
     @section("1.2 state", "State of the members")
     def show_state(self) -> Table:
         """Return a table of each member's mode and statistics."""
-        return Ensemble.ask(self.site).table()
+        return zookeeper_ensemble(Cluster(self.site)).table()
 
     @section("1.2 members", "Every member serves")
     def check_members(self) -> CheckResult:
         """Check that every member answers and is part of the quorum."""
-        return self.check("every member serves", lambda: Ensemble.ask(self.site).complete())
+        return self.check("every member serves", lambda: zookeeper_ensemble(Cluster(self.site)).complete())
 
     @section("1.2 leader", "One member leads")
     def check_leader(self) -> CheckResult:
         """Check that exactly one member leads, and that its followers are in sync."""
-        return self.check("one member leads", lambda: Ensemble.ask(self.site).led())
+        return self.check("one member leads", lambda: zookeeper_ensemble(Cluster(self.site)).led())
 
     @section("1.2 znodes", "All members have the same data")
     def check_replication(self) -> CheckResult:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 
+from runbook.cluster.cluster import Cluster
 from runbook.cluster.daemon import Comparison, Daemon
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
@@ -19,9 +20,9 @@ from runbook.services.common.daemon.first_start import holds_on_all
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.reverting import with_reverted
 from runbook.services.zookeeper import peers
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.foreign import RevertibleZooCfg
 from runbook.services.zookeeper.member import HostMember, entries, newest_log
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.services.zookeeper.writing import DeclaredKeys
@@ -72,19 +73,19 @@ class ZooKeeperDaemon(Daemon):
         return "$(pid_of)", 'kill -s "$1" "$(pid_of)"'
 
     def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
-        return JudgedStep(step, replace(service(self.site.on(host), hosts=self.hosts), running=step.running))
+        return JudgedStep(step, replace(service(self.site.on(host), afresh=self.afresh), running=step.running))
 
     def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        return JudgedStep(step, service(self.site.on(host), hosts=self.hosts), refusal=self._refuse_pattern(name))
+        return JudgedStep(step, service(self.site.on(host), afresh=self.afresh), refusal=self._refuse_pattern(name))
 
     def can_spare(self, host: HostParameters) -> CheckOutcome:
-        return Ensemble.ask(self.site).can_spare(host.name)
+        return zookeeper_ensemble(Cluster(self.site)).can_spare(host.name)
 
     def can_rejoin(self, host: HostParameters) -> CheckOutcome:
-        return peers.can_rejoin(self.site, host.name, self.hosts)
+        return peers.can_rejoin(self.site, host.name, self.afresh)
 
     def is_complete(self) -> CheckOutcome:
-        return Ensemble.ask(self.site).complete()
+        return zookeeper_ensemble(Cluster(self.site)).complete()
 
     def never_ran(self) -> bool:
         return holds_on_all(self.hosts, self.role, self._is_unused)
@@ -112,7 +113,7 @@ class ZooKeeperDaemon(Daemon):
         site = self.site.on(host)
         files = self._list_file_steps(host, member)
         differences = member.settings(self.site, host) if member else None
-        return [*files, *with_unit(site, service(site, differences, hosts=self.hosts))]
+        return [*files, *with_unit(site, service(site, differences, afresh=self.afresh))]
 
     def _read_member(self, host: HostParameters) -> RunningMember | None:
         """Return a member's state: from `before` on the first call (adds it to `_planned`), then read anew."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from runbook.engine.checks import CheckOutcome
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.config import VotingRule
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember, MemberData
 
 CLAIM = "members with data start first"
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
-from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
-from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data
@@ -36,7 +35,7 @@ class MemberGuard:
     """What must hold before a member of `site` is started or stopped. The arguments are those of `steps.service`."""
 
     site: Site
-    hosts: Hosts | None = None
+    afresh: Afresh = Cluster
     former: HostParameters | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
@@ -143,7 +142,7 @@ class MemberGuard:
     def _can_restart(self, host: str) -> CheckOutcome:
         """Check `can_spare`, and that the new process will get its connections to the other members."""
         spared = self.can_spare(host, starts=True)
-        if spared.holds and not (rejoins := can_rejoin(self.site, host, self.hosts)).holds:
+        if spared.holds and not (rejoins := can_rejoin(self.site, host, self.afresh)).holds:
             return rejoins
         return spared
 
@@ -152,6 +151,6 @@ class MemberGuard:
         return {host.name: host for host in self.site.having("zookeeper")}
 
     def _read_running_members(self) -> dict[str, RunningMember]:
-        with connected(self.site, self.hosts) as hosts:
-            running = running_members(self.site, hosts)
+        with self.afresh(self.site) as cluster:
+            running = running_members(self.site, cluster.hosts)
         return {host: member.as_reported(self.site, self._members[host]) for host, member in running.items()}

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.fact_step import FactStep
@@ -24,9 +25,9 @@ from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component
 from runbook.services.zookeeper import process
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import pid_file
 from runbook.services.zookeeper.member import HostMember, has_java
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site, zookeeper_archive
 from runbook.steps import saved
 
@@ -133,7 +134,7 @@ class Installation(FactStep):
 
         A new or rebuilt member copies the data of the others, so another minor version would be an upgrade.
         """
-        for member in Ensemble.ask(self.site).members:
+        for member in zookeeper_ensemble(Cluster(self.site)).members:
             if member.stats and line(member.stats.version) != line(version):
                 text = f"{member.host} serves with ZooKeeper {member.stats.version}, and the archive has {version}"
                 return CheckOutcome(False, text, hint="use an archive of the same minor version", final=True)

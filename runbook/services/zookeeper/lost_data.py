@@ -14,8 +14,8 @@ from typing import Self
 
 from runbook.hosts.facts.processes import ProcessDetails
 from runbook.hosts.facts.system import Clock
-from runbook.services.zookeeper.checks import EnsembleMember
 from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.services.zookeeper.member import HostMember, entries
 
 STARTING = 30.0

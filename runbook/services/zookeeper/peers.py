@@ -8,21 +8,20 @@ from __future__ import annotations
 
 from itertools import permutations
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import Missing
 from runbook.hosts.facts.reaching import ConnectionFault
-from runbook.services.common.daemon.configured import connected
 from runbook.services.common.links import Link, Route, try_routes
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import ServerLine
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 
 
-def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcome:
+def can_rejoin(site: Site, host: str, afresh: Afresh = Cluster) -> CheckOutcome:
     """Connect between the serving members, and check that their peer ports are open. Pass if `host` does not serve."""
-    ensemble = Ensemble.ask(site)
+    ensemble = zookeeper_ensemble(Cluster(site))
     serving = [member for member in ensemble.members if member.mode in ("leader", "follower", "observer")]
     if all(member.host != host for member in serving):
         return CheckOutcome(True, f"{host} has no connection to lose")
@@ -32,8 +31,8 @@ def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcom
             routes.append((caller.host, called.host, site.zookeeper.election_port))
         if called.votes:
             routes.append((caller.host, called.host, site.zookeeper.quorum_port))
-    with connected(site, hosts) as reachable:
-        tried = try_routes(reachable, routes)
+    with afresh(site) as cluster:
+        tried = try_routes(cluster.hosts, routes)
         if not (outcome := tried.judge()).holds:
             return outcome
         elections = [link for link in tried.links if link.packet.destination_port == site.zookeeper.election_port]

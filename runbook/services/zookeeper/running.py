@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.concurrency import poll
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ServiceError, StepFailed
@@ -16,7 +17,6 @@ from runbook.hosts.facts.files import FileText, PathStatus, text_of
 from runbook.services.common.daemon.loaded_file import backup_at
 from runbook.services.common.daemon.settings import Setting, SettingStates, settings_of
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
     DEFAULTS,
@@ -32,8 +32,10 @@ from runbook.services.zookeeper.config import (
     server_lines,
     zoo_cfg_path,
 )
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.lost_data import DataFileNames
 from runbook.services.zookeeper.member import HostMember, entries
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import HostParameters, Site
 from runbook.steps.services import file_times, started_at
 
@@ -196,7 +198,9 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember], starting: str 
     election = max(site.values_in_use("zookeeper.init_limit")) * max(site.values_in_use("zookeeper.tick_time")) / 1000
     if (own := running.get(starting)) and own.has_served and not (own.pid or own.unnamed):
         election = 0
-    asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)
+    asked = poll(
+        lambda: zookeeper_ensemble(Cluster(site)), until=lambda ensemble: not ensemble.may_be_electing, seconds=election
+    )
     return Ensemble(tuple(map(completed, asked.members)), grouped)
 
 
@@ -207,7 +211,7 @@ def refuse_other_port(site: Site, running: Mapping[str, RunningMember]) -> None:
     """
     desired = str(site.zookeeper.client_port)
     ports = {member.in_force.values.get("clientPort", desired) for member in running.values() if member.pid}
-    if not ports or desired in ports or any(member.runs for member in Ensemble.ask(site).members):
+    if not ports or desired in ports or any(member.runs for member in zookeeper_ensemble(Cluster(site)).members):
         return
     current = ", ".join(sorted(ports))
     raise StepFailed(

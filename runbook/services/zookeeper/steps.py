@@ -6,9 +6,9 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences
-from runbook.engine.hosts import Hosts
 from runbook.engine.step import Step
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -155,7 +155,7 @@ def service(
     site: Site,
     running_settings: RunningSettings | None = None,
     *,
-    hosts: Hosts | None = None,
+    afresh: Afresh = Cluster,
     former: HostParameters | None = None,
 ) -> MemberService:
     """Return the step for the ZooKeeper daemon, which zkServer.sh or its unit starts and stops (1.2, 1.3).
@@ -164,7 +164,7 @@ def service(
     the step makes sure that the process is ZooKeeper (`CommandService`).
 
     The step refuses to start a member without its id and the member list, and to start or stop one if that could cost
-    the quorum or data (`MemberGuard`). `hosts`: open connections to the members, for these checks. `former`: a member
+    the quorum or data (`MemberGuard`). `afresh`: makes the readings of these checks, on the members. `former`: a member
     that was just removed from `site` and will never run again. For a host with `overrides`, pass `site.on(host)`.
     """
     script = f"{site.zookeeper.home}/bin/zkServer.sh"
@@ -179,7 +179,7 @@ def service(
         directory=site.zookeeper.log_dir,  # it logs there if zkEnv.sh sets no ZOO_LOG_DIR
         zoo_cfg=zoo_cfg_path(site),
         running_settings=running_settings,
-        guard=MemberGuard(site, hosts, former),
+        guard=MemberGuard(site, afresh, former),
         user=site.zookeeper.user,
         has_guards=True,
         site=site,

@@ -14,7 +14,7 @@ import pytest
 import requests
 
 from runbook import secrets
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import (
     AccessDenied,
     CertificateRefused,
@@ -80,7 +80,7 @@ def test_status_and_the_daily_check_notice_a_read_only_registry(binary: Path, tm
         """
         site = Site.parse(parameters, tmp_path / "site.yml")
         status = ClusterStatus.ask(site, without=["hosts"])
-        findings = list(server.answers.function(ClusterReading(site), ModelHost().facts()))
+        findings = list(server.answers.function(ExaminedCluster(site), ModelHost().facts()))
     (part,) = status.parts
     if read_only:
         assert (status.exit_status, part.members) == (3, {"node1": "read-only"})

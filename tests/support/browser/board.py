@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +17,12 @@ from runbook.pages.board.connections import Sources, sources_of
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.page import BoardPage
 from runbook.pages.board.sources import Source
-from runbook.pages.board.state import MemberState
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.services.marathon.client import Marathon
 from runbook.services.platform.rules.access import UNREACHABLE
+from runbook.services.zookeeper.client import ServerStats
+from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.site import Site
 from runbook.steps import api
 
@@ -34,8 +36,8 @@ def show_board(site_file: str) -> ipywidgets.Widget:
 
     def read_members(publish: Callable[[Any], None]) -> None:
         error = EndpointUnreachable("node1: timed out") if (directory / SILENT).exists() else None
-        others = [MemberState("node2", "leader"), MemberState("node3", "follower")]
-        publish([MemberState("node1", "follower", error=error), *others])
+        others = [_serving("node2", "leader"), _serving("node3", "follower")]
+        publish([replace(_serving("node1", "follower"), error=error), *others])
 
     def diagnose(publish: Callable[[Any], None]) -> None:
         is_known = (directory / DIAGNOSED).exists()
@@ -62,3 +64,7 @@ def show_board(site_file: str) -> ipywidgets.Widget:
     session = ActionSession(perform)
     page = BoardPage(session, site, Mode.APPLY, directory, lambda: page.stop(), read_output, Labels(), connect)
     return page.widget
+
+
+def _serving(host: str, mode: str) -> EnsembleMember:
+    return EnsembleMember(host, ServerStats("3.4.6", mode, 0, 1, 4, (0, 0, 0)))

@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.rule import Rule
+from runbook.cluster.cluster import Question
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.services.common.rules.guarded import refused_apply, refused_start
 from runbook.services.zookeeper.questions import divergence
@@ -16,7 +17,7 @@ from runbook.views.findings import Finding
 from tests.support.models.host import ModelHost
 
 
-class ModelCluster(ClusterReading):
+class ModelCluster(ExaminedCluster):
     """`hosts`: a model, facts or `Unknown` by name. `answers`: the result, or the error to raise, by question.
 
     It opens no connection: a question without an answer fails the test, unless it is among the `derived`, which only
@@ -33,11 +34,11 @@ class ModelCluster(ClusterReading):
     ) -> None:
         super().__init__(site, **options)
         self.models = dict(hosts or {})
-        self.given = {asked.__wrapped__: answer for asked, answer in (answers or {}).items()}
-        self.given.setdefault(refused_start.__wrapped__, None)  # the guards of the chapters allow each start
-        self.given.setdefault(refused_apply.__wrapped__, None)
-        self.given.setdefault(divergence.__wrapped__, "")
-        self.derived = {asked.__wrapped__ for asked in derived}
+        self.given = dict(answers or {})
+        self.given.setdefault(refused_start, None)  # the guards of the chapters allow each start
+        self.given.setdefault(refused_apply, None)
+        self.given.setdefault(divergence, "")
+        self.derived = set(derived)
 
     def host(self, name: str) -> HostFacts:
         model = self.models[name]
@@ -45,13 +46,13 @@ class ModelCluster(ClusterReading):
             return HostFacts(lambda batches: dict.fromkeys(batches, model), name)
         return model if isinstance(model, HostFacts) else replace(model, name=name).facts()
 
-    def answer(self, ask: Callable[..., Any], *arguments: Any) -> Any:
-        if ask in self.derived:
-            return ask(self, *arguments)
-        assert ask in self.given, f"the test has no answer to {ask.__name__}"
-        if isinstance(self.given[ask], Exception):
-            raise self.given[ask]
-        return self.given[ask]
+    def answer(self, question: Question[..., Any], *arguments: Any, **options: Any) -> Any:
+        if question in self.derived:
+            return question.ask(self, *arguments, **options)
+        assert question in self.given, f"the test has no answer to {question.ask.__name__}"
+        if isinstance(self.given[question], Exception):
+            raise self.given[question]
+        return self.given[question]
 
     def found(self, rule: Rule, host: str | None = None) -> list[Finding]:
         """Run one rule, and return its findings. Its errors are raised."""

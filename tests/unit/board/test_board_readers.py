@@ -12,6 +12,7 @@ from typing import Any, cast
 
 import pytest
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.errors import EndpointUnreachable, HostUnreachable, UnexpectedAnswer
 from runbook.hosts.facts import Unknown
@@ -27,6 +28,7 @@ from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.model import decode_state
+from runbook.services.zookeeper import questions
 from tests.support.doubles.http_server import Loopback, Piece, Request, Silence, answer
 from tests.support.doubles.marathon import marathon_site, site_of
 from tests.support.doubles.registry import FakeRegistry
@@ -139,10 +141,10 @@ def test_members_of_the_ensemble_and_the_states_of_nodes(monkeypatch: pytest.Mon
             raise EndpointUnreachable("node3 does not listen", "start it") from ConnectionRefusedError()
         return text_of(f"zookeeper-3.4.6/leader.{word}.txt")
 
-    monkeypatch.setattr(readers, "four_letter_word", ask)
-    found = readers.zookeeper_members(ENSEMBLE)
+    monkeypatch.setattr(questions, "four_letter_word", ask)
+    found = questions.monitored_members(Cluster(ENSEMBLE))
     leader = found[0]
-    assert (leader.mode, leader.outstanding, leader.watches) == ("leader", 0, 88)
+    assert (leader.mode, leader.count("outstanding_requests"), leader.count("watch_count")) == ("leader", 0, 88)
     states = node_states(ENSEMBLE, ClusterReadings(zookeeper=Reading(found, 1.0)))
     assert [states[host.name, "zookeeper"] for host in ENSEMBLE.hosts] == ["leader", "leader", "no answer"]
 

@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from runbook.cluster.causes import Area, ClusterReading
+from runbook.cluster.causes import Area, ExaminedCluster
 from runbook.cluster.causes.diagnosis import Diagnosis, check_everything, find_causes
 from runbook.site import Site
 from runbook.views.findings import NO_ACCESS_ID, Severity
 from tests.support.hosts.loopback import Fleet
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker", "registry"]
-Search = Callable[[ClusterReading], Diagnosis]
+Search = Callable[[ExaminedCluster], Diagnosis]
 Port = Callable[..., int]
 
 pytestmark = pytest.mark.parametrize("search", [find_causes, check_everything])
@@ -69,7 +69,7 @@ def site_of(fleet: Fleet, port: Port, ssh: dict[str, Any], http: type | None = N
 
 def failed_accesses(site: Site, search: Search) -> list[str]:
     """Assert that the rules conclude nothing. Return the summary of each finding."""
-    with ClusterReading(site, patience=None) as cluster:
+    with ExaminedCluster(site, patience=None) as cluster:
         diagnosis = search(cluster)
     data = diagnosis.as_data()
     assert [finding.summary for finding in diagnosis if finding.severity is not Severity.UNKNOWN] == []

@@ -8,20 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.cluster.causes import (
-    Area,
-    ClusterReading,
-    Kind,
-    KnownCause,
-    cluster_rule,
-    diagnosis,
-    host_rule,
-    question,
-    text,
-)
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, diagnosis, host_rule, text
 from runbook.cluster.causes.diagnosis import WORKERS_EXAMINED, Diagnosis, check_everything, find_causes
 from runbook.cluster.causes.roots import PlacedFinding, with_consequences
 from runbook.cluster.causes.rule import CannotTell, Rule
+from runbook.cluster.cluster import question
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, ServiceError
 from runbook.hosts.facts import HostFacts, Unknown
@@ -78,7 +69,7 @@ def search(monkeypatch: pytest.MonkeyPatch, executions: list) -> Search:
     def run(*rules: Rule, workers: int = 0, how: Search = find_causes) -> Diagnosis:
         monkeypatch.setattr(diagnosis, "all_rules", lambda: rules)
         hosts = SimpleNamespace(reading=reading, whole_site=lambda: hosts)
-        return how(ClusterReading(site_of(workers), hosts))
+        return how(ExaminedCluster(site_of(workers), hosts))
 
     return run
 
@@ -108,7 +99,7 @@ def test_a_question_is_asked_once_even_if_it_fails(search: Search) -> None:
     asked = []
 
     @question
-    def failing(_: ClusterReading) -> list[Finding]:
+    def failing(_: ExaminedCluster) -> list[Finding]:
         asked.append(True)
         raise ServiceError("it refuses", "run `runbook status SITE`")
 
@@ -176,7 +167,7 @@ def test_a_large_cluster_is_examined_where_findings_point_and_says_so(search: Se
     seen = set()
 
     @host_rule(Area.HOST, "any")
-    def visiting(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+    def visiting(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         seen.add(host.name)
         yield from ()
 
@@ -215,7 +206,7 @@ def test_a_warning_hides_no_cause_that_was_seen(search: Search) -> None:
 
 
 def test_a_rule_that_cannot_tell_finds_nothing_and_rules_nothing_out(search: Search) -> None:
-    def judge(_: ClusterReading) -> list[Finding]:
+    def judge(_: ExaminedCluster) -> list[Finding]:
         raise CannotTell
 
     result = search(cluster_rule(Area.HOST, "journal")(judge))
@@ -230,7 +221,7 @@ def test_a_value_is_quoted_in_a_command_within_a_hint() -> None:
 
 def test_rules_reach_all_hosts_from_a_chapter_that_runs_on_some() -> None:
     site = site_of()
-    with Hosts.of(site) as hosts, ClusterReading(site, hosts.only("node2")) as cluster:
+    with Hosts.of(site) as hosts, ExaminedCluster(site, hosts.only("node2")) as cluster:
         assert [host.name for host in cluster.hosts] == ["node1", "node2", "node3"]
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.cluster.causes import Area, ClusterReading, KnownCause, cluster_rule
+from runbook.cluster.causes import Area, ExaminedCluster, KnownCause, cluster_rule
 from runbook.cluster.causes.diagnosis import Diagnosis, run_rules
 from runbook.cluster.causes.rule import Rule
 from runbook.errors import (
@@ -24,7 +24,7 @@ from runbook.errors import (
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.system import Uname
 from runbook.services.platform.rules import access
-from runbook.services.zookeeper import checks
+from runbook.services.zookeeper import questions
 from runbook.services.zookeeper.rules.quorum import quorum
 from runbook.site import Site
 from runbook.views.findings import NO_ACCESS_ID, Finding, by_cause
@@ -61,9 +61,9 @@ def search(monkeypatch: pytest.MonkeyPatch) -> Search:
                 .replace("leader", "follower")
             )
 
-        monkeypatch.setattr(checks, "four_letter_word", ask)
+        monkeypatch.setattr(questions, "four_letter_word", ask)
         hosts = SimpleNamespace(reading=reading, whole_site=lambda: hosts)
-        return run_rules(ClusterReading(SITE, hosts), [access.answers, quorum, *rules], NAMES)
+        return run_rules(ExaminedCluster(SITE, hosts), [access.answers, quorum, *rules], NAMES)
 
     return run
 
@@ -114,7 +114,7 @@ def test_a_cause_on_its_host_accounts_for_a_silent_daemon_but_not_for_a_tunnel(s
 
 def test_what_a_rule_saw_before_it_met_a_gap_follows_the_failed_access(search: Search) -> None:
     @cluster_rule(Area.DOCKER, "both", STOPPED)
-    def both(cluster: ClusterReading) -> Iterator[Finding]:
+    def both(cluster: ExaminedCluster) -> Iterator[Finding]:
         yield STOPPED.finding("node1", "seen")
         cluster.host("node3").need(Uname())
 
@@ -125,7 +125,7 @@ def test_what_a_rule_saw_before_it_met_a_gap_follows_the_failed_access(search: S
 
 def test_a_rule_that_ignores_a_gap_rules_nothing_out(search: Search) -> None:
     @cluster_rule(Area.DOCKER, "careless")
-    def careless(cluster: ClusterReading) -> list[Finding]:
+    def careless(cluster: ExaminedCluster) -> list[Finding]:
         with suppress(RunbookError):
             cluster.host("node3").need(Uname())
         return []

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.diagnosis import check_everything
 from runbook.overview.status import ClusterStatus
 from runbook.site import Site
@@ -73,7 +73,7 @@ def without_gaps(findings: Iterable[Finding]) -> list[Finding]:
 
 def daily_findings(site: Site) -> list[Finding]:
     """Return the findings of all rules, but for a true one about every lab: nothing starts ZooKeeper at boot."""
-    with ClusterReading(site) as cluster:
+    with ExaminedCluster(site) as cluster:
         findings = without_gaps(check_everything(cluster))
     return [finding for finding in findings if "crontab starts ZooKeeper" not in finding.evidence]
 

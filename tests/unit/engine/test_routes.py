@@ -28,8 +28,9 @@ from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.client import Account, MySqlServer
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
+from runbook.services.zookeeper import questions
 from runbook.services.zookeeper.client import four_letter_word
+from runbook.services.zookeeper.ensemble import Ensemble
 from runbook.site import Site
 from tests.support.hosts.loopback import Fleet, running
 from tests.support.samples.certificates import Authority, write
@@ -267,7 +268,7 @@ def test_ssh_that_is_down_is_no_refusal(fleet: Fleet, closed: int, direct: list[
     with pytest.raises(TunnelFailed, match="SSH to node1 failed") as raised:
         CLIENTS[client](closed)
     assert presence_of(raised.value) is Presence.UNKNOWN
-    assert EnsembleMember.ask(site.hosts[0], closed).presence is Presence.UNKNOWN
+    assert questions.ask_member(site.hosts[0], closed).presence is Presence.UNKNOWN
     assert not direct
 
 

@@ -24,8 +24,9 @@ from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from runbook.site.roles import ROLES
 from tests.support.hosts.loopback import Fleet, running
@@ -95,7 +96,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     names = {"one.test": ["198.51.100.1"], "three.test": [LOST]}
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda name: names.get(name, [])))
     monkeypatch.setattr(routes, "_connect_directly", directly)
-    monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(cluster.members))
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda site: Ensemble(cluster.members))
     monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({}, cluster.election, {}, 2))
     monkeypatch.setattr(Registrations, "ask", registrations)
     monkeypatch.setattr(

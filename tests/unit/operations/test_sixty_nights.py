@@ -21,7 +21,7 @@ import msgspec
 import pytest
 from kazoo.security import OPEN_ACL_UNSAFE
 
-from runbook.cluster.causes import diagnosis, reading
+from runbook.cluster.causes import diagnosis, examined_cluster
 from runbook.cluster.causes.roots import PlacedFinding
 from runbook.cluster.causes.rule import Rule
 from runbook.engine.hosts import Hosts
@@ -159,7 +159,7 @@ class SimulatedSite:
         site.file.write_text(site.file.read_text() + "backups: {store: store, volatile: [shop.jobs]}\n")
         self.check = NightlyCheck(site.file, patch)
 
-        patch.setattr(reading, "time", SimpleNamespace(time=lambda: self._time))
+        patch.setattr(examined_cluster, "time", SimpleNamespace(time=lambda: self._time))
         patch.setattr(Hosts, "reading", lambda _, name: self._read_host(name))
         patch.setattr(routes, "_connect_directly", lambda *where: replay._connect(self._scene, *where))
         patch.setattr(zookeeper_session, "KazooClient", lambda *_, **__: replay._ReplayedKazoo(self._scene.znodes))

@@ -14,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from runbook.cli import main
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import EndpointUnreachable
 from runbook.overview import parts as cluster_status
 from runbook.overview.parts import (
@@ -32,8 +32,8 @@ from runbook.services.mesos import questions
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.model import ClusterState
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
 from runbook.site import Site
 from runbook.views.findings import Severity
 from tests.support.doubles.http_server import Loopback, Request, answer
@@ -121,7 +121,7 @@ def test_marathon_that_announces_a_name(elected: bool, word: str, monkeypatch: p
     monkeypatch.setattr(Marathon, "views", lambda marathon: [view])
     monkeypatch.setattr(checks, "same_machines", lambda host, flag, name, other: name == "node1.test")
     with marathon_site() as (running, _):
-        assert next(cluster_status.ask_marathon(ClusterReading(running))).members == {"node1": word}
+        assert next(cluster_status.ask_marathon(ExaminedCluster(running))).members == {"node1": word}
 
 
 def test_a_leader_whose_followers_could_not_be_counted_is_not_well() -> None:
@@ -139,7 +139,7 @@ def test_masters_are_not_well_if_verify_fails(
     monkeypatch.setattr(Masters, "views", lambda masters: views)
     monkeypatch.setattr(questions, "session_of", lambda site, timeout: nullcontext())
     monkeypatch.setattr(questions, "read_election", lambda zookeeper, path: election)
-    assert next(cluster_status.ask_mesos(ClusterReading(site()))).state is state
+    assert next(cluster_status.ask_mesos(ExaminedCluster(site()))).state is state
 
 
 def test_a_slave_that_registered_again_counts_once() -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from rehearsal.doubles.registry_web.server import Server, Settings
 from runbook._util.hashing import sha256
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.engine.results import ApplyResult
@@ -384,7 +384,7 @@ def test_the_last_error_in_the_log_is_evidence() -> None:
 def test_a_web_ui_that_answers_with_an_error_is_reachable(monkeypatch: pytest.MonkeyPatch) -> None:
     with Loopback(lambda _: [answer(500, "An error has occurred")]) as broken:
         monkeypatch.setattr(rules, "web_ui", lambda *_: Endpoint(broken.url))
-        listing = rules.listings(ClusterReading(SITE))["node2"]
+        listing = rules.listings(ExaminedCluster(SITE))["node2"]
     assert [item.id for item in found(web_container(), listing)] == ["web-ui.not-listed"]
 
 

@@ -47,8 +47,8 @@ from runbook.services.versions.review import VersionSurvey
 from runbook.services.versions.routes import Hop, lost_storage, registry_notes, route
 from runbook.services.versions.steps import keep_setup
 from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.install import Installation
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Role, Site
 from runbook.steps import Package
 from runbook.views.findings import Severity
@@ -641,7 +641,7 @@ def test_an_archive_does_not_bring_another_version_into_an_ensemble(
     monkeypatch: pytest.MonkeyPatch, serving: str | None, allowed: bool
 ) -> None:
     member = SimpleNamespace(host="node1", stats=serving and SimpleNamespace(version=serving))
-    monkeypatch.setattr(Ensemble, "ask", lambda _: SimpleNamespace(members=[member]))
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: SimpleNamespace(members=[member]))
     (precondition,) = Installation(site()).preconditions("node2", Change("", observed="3.8.4"))
     assert precondition.probe().holds is allowed
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import ClassVar, TypeVar
 
-from runbook.cluster.causes import Area, ClusterReading, KnownCause
+from runbook.cluster.causes import Area, ExaminedCluster, KnownCause
 from runbook.cluster.causes.rule import Rule
 from runbook.cluster.daemon import BY_HAND
 from runbook.engine.change import Change
@@ -45,7 +45,7 @@ _KILL = 9
 class HostDaemon:
     """A daemon in one reading of its host; each kind is a subclass. Members that read the host raise FactUnknown."""
 
-    cluster: ClusterReading = field(repr=False)
+    cluster: ExaminedCluster = field(repr=False)
     host: HostFacts = field(repr=False)
 
     role: ClassVar[Role]
@@ -213,7 +213,7 @@ class HostDaemon:
         return Change(action, actions=(action,))
 
     @classmethod
-    def unless_refused(cls, cluster: ClusterReading, finding: Finding, host: str, is_alone: bool) -> Finding:
+    def unless_refused(cls, cluster: ExaminedCluster, finding: Finding, host: str, is_alone: bool) -> Finding:
         """Ask the daemon's guard; return `finding`, without its apply command if the apply would be refused.
 
         `is_alone`: the apply selects only `host`. If the guard cannot be asked, the apply stays: it asks again itself.

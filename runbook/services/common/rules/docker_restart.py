@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.system import Clock
@@ -16,7 +16,7 @@ NEAR = 60.0
 """Seconds around the start of Docker. A daemon that stops kills containers before it; after a crash, the next does."""
 
 
-def with_restart(cluster: ClusterReading, host: HostFacts, finding: Finding, ended: str) -> Finding:
+def with_restart(cluster: ExaminedCluster, host: HostFacts, finding: Finding, ended: str) -> Finding:
     """Return `finding`; if Docker started within `NEAR` s of `ended` (ISO time), a copy that blames its restart."""
     try:
         process = DockerOnHost(cluster, host).process

@@ -9,7 +9,8 @@ from contextvars import copy_context
 from dataclasses import replace
 from typing import Protocol
 
-from runbook.cluster.causes import ClusterReading, question
+from runbook.cluster.causes import ExaminedCluster
+from runbook.cluster.cluster import question
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
@@ -34,7 +35,10 @@ class HasGuard(Protocol):
 
 @question
 def refused_start(
-    cluster: ClusterReading, kind: Callable[[ClusterReading, HostFacts], HasGuard], host: str, written: tuple[str, ...]
+    cluster: ExaminedCluster,
+    kind: Callable[[ExaminedCluster, HostFacts], HasGuard],
+    host: str,
+    written: tuple[str, ...],
 ) -> CheckOutcome | None:
     """Return the first precondition of a start that does not hold; None if all hold. Raises RunbookError.
 
@@ -55,7 +59,7 @@ def refused_start(
 
 @question
 def refused_apply(
-    cluster: ClusterReading, kind: Callable[[ClusterReading, HostFacts], HasGuard], host: str, is_alone: bool
+    cluster: ExaminedCluster, kind: Callable[[ExaminedCluster, HostFacts], HasGuard], host: str, is_alone: bool
 ) -> CheckOutcome | None:
     """Return the first precondition at which an apply would end; None if there is none. Raises RunbookError.
 
@@ -81,7 +85,9 @@ def without_apply(finding: Finding, refusal: CheckOutcome) -> Finding:
     return replace(finding, hint=f"{finding.hint}. For now, `{finding.command}` would be refused: {reason}", command="")
 
 
-def _evaluate_with_timeout(cluster: ClusterReading, evaluate: Callable[[], CheckOutcome | None]) -> CheckOutcome | None:
+def _evaluate_with_timeout(
+    cluster: ExaminedCluster, evaluate: Callable[[], CheckOutcome | None]
+) -> CheckOutcome | None:
     """Return the result of `evaluate`, run in a thread if the reading has a timeout. Raises StepFailed after it.
 
     A guard may wait for an election or a silent host. It only reads, so its thread may be left running.

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from runbook.cluster.causes import ClusterReading, Kind, KnownCause, logged
+from runbook.cluster.causes import ExaminedCluster, Kind, KnownCause, logged
 from runbook.cluster.causes.gaps import current_contacts
 from runbook.cluster.causes.rule import Rule
 from runbook.errors import ServiceError
@@ -171,7 +171,7 @@ def log_rule(
         except ServiceError:
             return True
 
-    def judge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+    def judge(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         """Yield the causes in a suspect daemon's log; without any, its last error and lines that journald dropped."""
         daemon = kind(cluster, host)
         if not is_suspect(daemon) or skips(daemon):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import ContainerDetails, running_containers
 from runbook.hosts.facts.processes import Process
@@ -78,7 +78,7 @@ def plan_registry_request(site: Site, host: HostFacts) -> tuple[ContainerDetails
 
 
 @host_rule(Area.APPS, "way from containers to the registry", ISOLATED, CUT_OFF)
-def to_registry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def to_registry(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host that gets an answer from the registry, while its containers get none."""
     site = cluster.site
     planned = plan_registry_request(site, host)

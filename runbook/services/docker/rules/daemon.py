@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.containers import RunningContainers
 from runbook.hosts.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options
@@ -61,7 +61,7 @@ WILL_NOT_START = replace(
 
 
 @host_rule(Area.DOCKER, "answers", HUNG, NO_SOCKET, SUSPENDED, SILENT)
-def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def answers(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a suspended containerd, and a running Docker that does not answer `docker info` or `docker ps`."""
     host.load([DockerInfo(), RunningContainers(), Processes(), PathStatus(SOCKET)])
     daemon = DockerOnHost(cluster, host)
@@ -108,7 +108,7 @@ def syntax_error(host: HostFacts) -> str:
 
 
 @host_rule(Area.DOCKER, "daemon.json", SETTINGS_INVALID, WILL_NOT_START)
-def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def settings(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find an invalid daemon.json. The hint moves it aside only if it is empty, and Docker's data is in place."""
     error = syntax_error(host)
     if not error:

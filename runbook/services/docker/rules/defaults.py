@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import Any
 
 from runbook._util.wording import first
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import ContainerDetails
 from runbook.hosts.facts.docker import SETTINGS, daemon_json
@@ -32,7 +32,7 @@ NOT_REACHED = KnownCause(
 
 
 @host_rule(Area.DOCKER, "settings in containers", NOT_REACHED, foresees=True)
-def not_reached(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def not_reached(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find running containers without a default of daemon.json. A task is named by its app."""
     settings = daemon_json(host)
     if settings.keys().isdisjoint({"log-driver", "log-opts", "default-runtime", "default-shm-size"}):

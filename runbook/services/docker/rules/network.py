@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address
 
 from runbook._util.wording import first
-from runbook.cluster.causes import Area, ClusterReading, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, KnownCause, host_rule
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import RunningContainers, running_containers
 from runbook.hosts.facts.docker import SETTINGS, DockerInfo, daemon_json, daemon_options, docker_daemon
@@ -71,7 +71,7 @@ def read_network_options(host: HostFacts) -> Mapping[str, str] | None:
 
 
 @host_rule(Area.DOCKER, "iptables chains", CHAINS_GONE)
-def chains(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def chains(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the tables in which nothing leads to Docker's chains any more, as after a reload of the firewall."""
     host.load([FilterRules(), NatRules()])
     settings = read_network_options(host)
@@ -94,7 +94,7 @@ def lost_chains(host: HostFacts) -> list[str]:
 
 
 @host_rule(Area.DOCKER, "NAT of containers", NO_NAT)
-def masquerading(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def masquerading(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find running containers on Docker's bridge whose addresses no rule translates, whoever writes the rules."""
     host.load([NatRules(), RunningContainers()])
     settings = read_network_options(host)
@@ -111,7 +111,7 @@ def masquerading(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         yield NO_NAT.finding(host.name, evidence)
 
 
-def has_nat(cluster: ClusterReading, host: HostFacts, table: FilterTable, source: str) -> bool:
+def has_nat(cluster: ExaminedCluster, host: HostFacts, table: FilterTable, source: str) -> bool:
     """Return whether the table `nat` translates an address, towards the outside or a host of the site."""
     destinations = [_OUTSIDE, *(other.address for other in cluster.site.hosts if is_numeric(other.address))]
     routes, packets = read_routes(host), []
@@ -123,7 +123,7 @@ def has_nat(cluster: ClusterReading, host: HostFacts, table: FilterTable, source
 
 
 @host_rule(Area.DOCKER, "bridge", BRIDGE_DOWN, BRIDGE_GONE)
-def bridge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def bridge(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a bridge that is down or has no address. One without containers has no carrier, which is no fault."""
     host.load([Interfaces()])
     settings = read_network_options(host)

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from runbook._util.wording import plural
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule, logged
 from runbook.cluster.causes.rule import CannotTell
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import AllContainers, InspectedContainer, RunningContainers
@@ -54,7 +54,7 @@ EXITED = KnownCause(
 
 
 @host_rule(Area.DOCKER, "storage", POOL_FULL, LOOP_FILES)
-def pool(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def pool(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a thin pool that is too full for Docker to create containers, or that is kept in loop files."""
     report = host.value(DockerInfo())
     if report is None:
@@ -82,7 +82,7 @@ def _describe_shortages(values: Mapping[str, str]) -> Iterator[str]:
 
 
 @host_rule(Area.DOCKER, "exited containers", EXITED)
-def exited(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def exited(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host on which many containers of ended tasks are left."""
     host.load([AllContainers(), RunningContainers()])
     running = {row.id for row in host.value(RunningContainers()) or ()}
@@ -92,7 +92,7 @@ def exited(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.DOCKER, "starts of containers", *OF_STARTS)
-def starts(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def starts(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find known causes of failed container starts in Docker's journal, since the last start and within 15 min."""
     host.load([Unit(UNIT), Clock(), RunningContainers()])
     if host.value(Unit(UNIT)) is None:  # there is no journal

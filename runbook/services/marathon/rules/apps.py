@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from runbook._util.wording import duration, first, plural
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import InspectedContainer
@@ -81,7 +81,7 @@ _ROLLBACK = (
 
 
 @cluster_rule(Area.APPS, "declared apps", MISSING, SCALED_DOWN)
-def declared(cluster: ClusterReading) -> Iterator[Finding]:
+def declared(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the apps of the parameters that Marathon lacks, or has with fewer instances."""
     site = cluster.site
     if not site.having("marathon"):
@@ -97,7 +97,7 @@ def declared(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.APPS, "instances", INCOMPLETE, task_failures.LOST, *diagnose.OF_TASKS)
-def tasks(cluster: ClusterReading) -> Iterator[Finding]:
+def tasks(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the apps that are not rolled out, and what their tasks show."""
     for app in _list_incomplete_apps(cluster):
         findings = list(diagnose.explain_tasks(app))
@@ -118,7 +118,7 @@ def tasks(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.APPS, "failing tasks", *task_failures.FAILURES)
-def failing(cluster: ClusterReading) -> Iterator[Finding]:
+def failing(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find why the last task of an app has failed, if that is why the app lacks instances now."""
     examined = 0
     for app in _list_incomplete_apps(cluster):
@@ -129,7 +129,7 @@ def failing(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.APPS, "waiting tasks", *waiting.REASONS)
-def placement(cluster: ClusterReading) -> Iterator[Finding]:
+def placement(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find why no slave takes the next task of an app."""
     for app in _list_incomplete_apps(cluster):
         count, delay = diagnose.queued(app, launch_queue(cluster))
@@ -149,7 +149,7 @@ def placement(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.APPS, "deployments", ENDLESS)
-def endless(cluster: ClusterReading) -> Iterator[Finding]:
+def endless(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the deployments that have run for longer than `deployment_minutes`."""
     if not cluster.site.having("marathon"):
         return
@@ -162,7 +162,7 @@ def endless(cluster: ClusterReading) -> Iterator[Finding]:
             yield replace(finding, items=(deployment["id"],))
 
 
-def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, reads_host: bool) -> Finding:
+def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, reads_host: bool) -> Finding:
     """Return the finding for an app's last failure. `reads_host`: also use its stderr, slave log, ports and Docker."""
     failure, site = app.raw["lastTaskFailure"], cluster.site
     name = _resolve_host_name(cluster, failure["host"])
@@ -189,7 +189,7 @@ def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, rea
     return finding
 
 
-def _mask_failed_log(cluster: ClusterReading, app: MarathonApp, lines: Sequence[str]) -> list[str]:
+def _mask_failed_log(cluster: ExaminedCluster, app: MarathonApp, lines: Sequence[str]) -> list[str]:
     """Return the output of an app's last failed task without the secrets of its environment. Raises ServiceError."""
     secrets = list_secrets(app.raw.get("env") or {})
     version = app.raw["lastTaskFailure"].get("version")
@@ -219,13 +219,13 @@ def _add_port_holder(host: HostFacts, finding: Finding) -> Finding:
     return finding
 
 
-def _list_incomplete_apps(cluster: ClusterReading) -> list[MarathonApp]:
+def _list_incomplete_apps(cluster: ExaminedCluster) -> list[MarathonApp]:
     if not cluster.site.having("marathon"):
         return []
     return [app for app in map(MarathonApp.of, listed_apps(cluster)) if not is_rolled_out(app)]
 
 
-def _is_failing(cluster: ClusterReading, app: MarathonApp) -> bool:
+def _is_failing(cluster: ExaminedCluster, app: MarathonApp) -> bool:
     """Return whether a task of the app's present definition has failed recently, or still delays the next launch."""
     _, delay = diagnose.queued(app, launch_queue(cluster))
     since = seconds(app.changed_at) or 0.0
@@ -234,16 +234,16 @@ def _is_failing(cluster: ClusterReading, app: MarathonApp) -> bool:
     return diagnose.failure_since(app, since) is not None
 
 
-def _resolve_host_name(cluster: ClusterReading, hostname: str) -> str:
+def _resolve_host_name(cluster: ExaminedCluster, hostname: str) -> str:
     return slave_hosts(cluster).get(hostname, hostname)
 
 
-def _find_answering_url(cluster: ClusterReading) -> str:
+def _find_answering_url(cluster: ExaminedCluster) -> str:
     name = next(view.name for view in instance_views(cluster) if not view.problem)
     return instance_url(cluster.site, cluster.site.host(name))
 
 
-def _list_absent_slaves(cluster: ClusterReading) -> list[str]:
+def _list_absent_slaves(cluster: ExaminedCluster) -> list[str]:
     """Return the hosts whose slave takes no tasks; none if Mesos does not tell."""
     try:
         active = {_resolve_host_name(cluster, slave.hostname) for slave in capacity(cluster).slaves if slave.active}
@@ -252,7 +252,7 @@ def _list_absent_slaves(cluster: ClusterReading) -> list[str]:
     return [host.name for host in cluster.site.having("mesos_slave") if host.name not in active]
 
 
-def _attribute_to_app(cluster: ClusterReading, app: MarathonApp, finding: Finding) -> Finding:
+def _attribute_to_app(cluster: ExaminedCluster, app: MarathonApp, finding: Finding) -> Finding:
     """Return a copy about the app, with its host in the evidence. A lasting cause gets a safe rollback's command."""
     if finding.subject:
         host = _resolve_host_name(cluster, finding.subject)

@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
+from runbook.cluster.cluster import question
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import ContainerDetails, running_containers
 from runbook.hosts.facts.processes import TASK_ID, Process, Processes
@@ -56,7 +57,7 @@ SUSPENDED = KnownCause(
 
 
 @host_rule(Area.APPS, "orphaned containers", ORPHAN, foresees=True)
-def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def orphans(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find Mesos' containers whose task is unknown to the leader or ended over 60 s ago, if the slave is connected."""
     containers = _list_task_containers(host)
     if not containers:
@@ -80,7 +81,7 @@ def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.APPS, "containers of tasks", NO_CONTAINER, PAUSED)
-def of_tasks(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def of_tasks(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the running Docker tasks of a host whose container is gone or paused."""
     tasks = docker_tasks(cluster, host)
     if not tasks:
@@ -97,7 +98,7 @@ def of_tasks(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.APPS, "suspended tasks", SUSPENDED)
-def suspended(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def suspended(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the tasks with a process that a signal has stopped."""
     stopped = [pid for pid, process in host.need(Processes()).processes.items() if process.state == "T"]
     by_task: dict[str, list[int]] = {}
@@ -111,19 +112,19 @@ def suspended(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
             yield SUSPENDED.finding(task.app, evidence, host=host.name, pids=pids)
 
 
-def docker_tasks(cluster: ClusterReading, host: HostFacts) -> list[MarathonTask]:
+def docker_tasks(cluster: ExaminedCluster, host: HostFacts) -> list[MarathonTask]:
     """Return the running tasks of a host that should have a container. Raises ServiceError."""
     return [task for app, task in _list_host_tasks(cluster, host) if _is_docker(task.definition or app)]
 
 
-def _list_host_tasks(cluster: ClusterReading, host: HostFacts) -> list[tuple[MarathonApp, MarathonTask]]:
+def _list_host_tasks(cluster: ExaminedCluster, host: HostFacts) -> list[tuple[MarathonApp, MarathonTask]]:
     if not cluster.site.having("marathon"):
         return []
     return tasks_by_host(cluster).get(host.name, [])
 
 
 @question
-def tasks_by_host(cluster: ClusterReading) -> dict[str, list[tuple[MarathonApp, MarathonTask]]]:
+def tasks_by_host(cluster: ExaminedCluster) -> dict[str, list[tuple[MarathonApp, MarathonTask]]]:
     """Return the running tasks with their apps, by the name of their host."""
     tasks: dict[str, list[tuple[MarathonApp, MarathonTask]]] = {}
     for app in map(MarathonApp.of, listed_apps(cluster)):

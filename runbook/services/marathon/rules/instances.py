@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from runbook._util.wording import plural
-from runbook.cluster.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, logged
+from runbook.cluster.causes import Area, Basis, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule, logged
 from runbook.cluster.causes.gaps import current_contacts
 from runbook.cluster.causes.rule import CannotTell
 from runbook.errors import RunbookError
@@ -86,7 +86,7 @@ def serves(view: InstanceView) -> bool:
     return not view.problem and bool(view.leader) and not (view.leader == view.address and view.elected is False)
 
 
-def leaders(cluster: ClusterReading) -> list[str]:
+def leaders(cluster: ExaminedCluster) -> list[str]:
     """Return the hosts that the instances name as their leader; the address of one that is no instance of the site."""
     views = instance_views(cluster)
     names = {view.address: view.name for view in views}
@@ -94,7 +94,7 @@ def leaders(cluster: ClusterReading) -> list[str]:
 
 
 @cluster_rule(Area.MARATHON, "leader", SILENT, NO_LEADER)
-def leader(cluster: ClusterReading) -> Iterator[Finding]:
+def leader(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the instances that do not serve, and whether the others have one leader."""
     views, leader_hosts = instance_views(cluster), leaders(cluster)
     for view in views:
@@ -110,7 +110,7 @@ def leader(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.MARATHON, "framework", FRAMEWORK_REMOVED, DISCONNECTED, ANSWERS_LOST)
-def framework(cluster: ClusterReading) -> Iterator[Finding]:
+def framework(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find a serving Marathon whose framework Mesos has removed or lists as inactive, and the master's log on why."""
     view = next(filter(serves, instance_views(cluster)), None)
     if view is None or not cluster.site.having("mesos_master"):
@@ -140,7 +140,7 @@ RULES = (naming_flag_files(log_rule(MarathonOnHost, OF_MARATHON, works=_is_servi
 
 
 @host_rule(Area.MARATHON, "flags", OTHER_ZNODE, FOREIGN_IP, WRONG_NAME)
-def flags_of_instance(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def flags_of_instance(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find another znode in `--master` or `--zk`, a foreign LIBPROCESS_IP, and a hostname that peers cannot reach."""
     site = cluster.site
     flags = Flags.read(flag_source(site), host)
@@ -161,7 +161,7 @@ def flags_of_instance(cluster: ClusterReading, host: HostFacts) -> Iterator[Find
 
 
 @host_rule(Area.MARATHON, "stalled standbys", STALLED, WILL_STALL)
-def stalled(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def stalled(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find an instance of 1.1 that ignores the election since its session with ZooKeeper expired."""
     version = version_numbers(cluster.site.on(host.name).marathon.version)
     if version < (1, 2) and has_stalled(host, lambda: joined(cluster)):

@@ -9,7 +9,7 @@ from datetime import datetime
 from statistics import median
 
 from runbook._util.wording import first, plural
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.causes.thresholds import Thresholds, share_of
 from runbook.hosts.facts import HostFacts
 from runbook.services.marathon.apps.capacity import ClusterCapacity
@@ -70,7 +70,7 @@ _RELAUNCH = 30.0
 
 
 @cluster_rule(Area.SLAVES, "spare capacity", TOO_FULL, foresees=True)
-def spare_capacity(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
+def spare_capacity(cluster: ExaminedCluster) -> Iterator[Finding | Gauge]:
     """Yield a gauge for each role, resource and port range in use, and a warning if it overflows without one slave."""
     state, limits = leader_state(cluster), cluster.limits
     capacity = ClusterCapacity(slave for slave in state.slaves if slave.active)
@@ -114,7 +114,7 @@ def _judge_spare_amount(
 
 
 @cluster_rule(Area.APPS, "room for each task", CROWDED_OUT, foresees=True)
-def crowded_out(cluster: ClusterReading) -> Iterator[Finding]:
+def crowded_out(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find slaves whose loss leaves tasks without resources. A large cluster is sampled, the largest tasks first."""
     if cluster.limits.capacity_percent > 100:  # a higher limit accepts that tasks wait
         return
@@ -131,7 +131,7 @@ def crowded_out(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.APPS, "repeated failures", REPEATED, foresees=True)
-def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
+def repeated_failures(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the apps whose tasks fail repeatedly, other than in drills or by the runbook's restart of Docker.
 
     Failures before the last change of an app do not count. A master remembers the last 1000 ended tasks of a framework.
@@ -166,7 +166,7 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.APPS, "dying tasks", KEEPS_DYING)
-def dying(cluster: ClusterReading) -> Iterator[Finding]:
+def dying(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the apps that have all their tasks at this moment, but only because Marathon keeps replacing them."""
     suspects = find_dying_apps(_list_apps(cluster), lambda: leader_state(cluster), cluster.time)
     for position, (app, failed) in enumerate(suspects):
@@ -223,7 +223,7 @@ def _was_corrected(task: TaskRecord, apps: Mapping[str, MarathonApp]) -> bool:
     return (task.ended or 0.0) < datetime.fromisoformat(app.changed_at).timestamp()
 
 
-def _find_ended_by_runbook(cluster: ClusterReading, tasks: Collection[TaskRecord]) -> list[TaskRecord]:
+def _find_ended_by_runbook(cluster: ExaminedCluster, tasks: Collection[TaskRecord]) -> list[TaskRecord]:
     """Return those of the ended `tasks` that the runbook killed, according to the state files on their hosts."""
     if not tasks or not cluster.site.having("mesos_slave"):
         return []
@@ -238,19 +238,19 @@ def _was_ended_by_runbook(host: HostFacts, task: TaskRecord) -> bool:
 
 
 @cluster_rule(Area.APPS, "tasks on absent slaves", STRANDED)
-def stranded(cluster: ClusterReading) -> Iterator[Finding]:
+def stranded(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the tasks that Marathon counts on a slave with which the leader has no contact."""
     if cluster.site.having("marathon"):
         tasks = [task for app in listed_apps(cluster) for task in app["tasks"]]
         yield from stranded_tasks(leader_state(cluster), tasks, slave_hosts(cluster), cluster.time)
 
 
-def _is_marathon(cluster: ClusterReading, framework_id: str) -> bool:
+def _is_marathon(cluster: ExaminedCluster, framework_id: str) -> bool:
     views = instance_views(cluster) if cluster.site.having("marathon") else ()
     return any(view.framework_id == framework_id for view in views)
 
 
-def _list_apps(cluster: ClusterReading) -> list[MarathonApp]:
+def _list_apps(cluster: ExaminedCluster) -> list[MarathonApp]:
     if not cluster.site.having("marathon"):
         return []
     return sorted(map(MarathonApp.of, listed_apps(cluster)), key=lambda app: app.id)

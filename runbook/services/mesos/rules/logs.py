@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.rule import Rule
 from runbook.errors import ServiceError
 from runbook.hosts.facts import HostFacts
@@ -30,7 +30,7 @@ _REFUSED = re.compile(r"(?:unknown flag|Failed to load (?:\S+ )?flag|Unknown opt
 def naming_flag_files(rule: Rule, kind: type[HostDaemon], source: Callable[[Site], FlagSource]) -> Rule:
     """Return `rule`, changed so that a finding about a refused flag names the flag's file and how to repair it."""
 
-    def judge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+    def judge(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         for finding in rule.function(cluster, host):
             assert isinstance(finding, Finding)
             if refused := _REFUSED.search(finding.evidence):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook._util.wording import plural
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.causes.rule import CannotTell
 from runbook.errors import RunbookError, SecretError
 from runbook.services.mesos import election_causes as causes
@@ -28,7 +28,7 @@ _OWN_RULES = {cause.id for cause in (causes.SILENT, causes.OTHER_QUORUM, causes.
 
 
 @cluster_rule(Area.MASTERS, "leader", NO_LEADER, causes.SILENT, causes.UNAWARE)
-def leader(cluster: ClusterReading) -> Iterator[Finding]:
+def leader(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Yield a finding for each master that is silent or knows no leader, and one if none leads with a quorum."""
     views = master_views(cluster)
     for name, view in views.items():
@@ -44,7 +44,7 @@ def leader(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.MASTERS, "election", *causes.ALL)
-def znodes(cluster: ClusterReading) -> Iterator[Finding]:
+def znodes(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Yield the differences between the masters and their znodes. One without a host gets the working leader's."""
     views = master_views(cluster)
     try:
@@ -61,6 +61,6 @@ def znodes(cluster: ClusterReading) -> Iterator[Finding]:
         yield replace(finding, subject=subject, involves=tuple(views), command=STATUS)
 
 
-def _has_working_leader(cluster: ClusterReading) -> bool:
+def _has_working_leader(cluster: ExaminedCluster) -> bool:
     answering = sum(isinstance(view, MasterView) for view in master_views(cluster).values())
     return bool(leading(cluster)) and answering >= cluster.site.quorum

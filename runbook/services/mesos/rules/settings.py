@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.cluster.causes import Area, ClusterReading, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, KnownCause, host_rule
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
@@ -58,7 +58,7 @@ NO_CONTAINERIZER = KnownCause(
 
 
 @host_rule(Area.MASTERS, "flags", OTHER_ZNODE, FOREIGN_IP, QUORUM)
-def of_master(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def of_master(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Yield a finding for a master's wrong ZooKeeper URL, unreachable `ip` or wrong quorum, running or configured."""
     site = cluster.site
     flags = Flags.read(flag_source(MASTER, site), host)
@@ -71,7 +71,7 @@ def of_master(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.SLAVES, "flags", OTHER_ZNODE, FOREIGN_IP, NO_CONTAINERIZER)
-def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def of_slave(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Yield a finding for a slave's wrong ZooKeeper URL, unreachable `ip` or missing containerizer `docker`."""
     site = cluster.site
     flags = Flags.read(flag_source(SLAVE, site), host)
@@ -112,7 +112,7 @@ def setting(flags: Flags, name: str) -> ConfiguredFlag | None:
 
 
 def other_znode(
-    cluster: ClusterReading, host: HostFacts, flags: Flags, name: str, expected: str, *, chapter: int
+    cluster: ExaminedCluster, host: HostFacts, flags: Flags, name: str, expected: str, *, chapter: int
 ) -> Iterator[Finding]:
     """Yield a finding if the ZooKeeper URL in the flag `name` has another path than `expected`, or no member of it."""
     flag = setting(flags, name)
@@ -150,7 +150,9 @@ def own_addresses(host: HostFacts) -> set[str]:
     return {address for _, address in host.need(Interfaces())}
 
 
-def foreign_ip(cluster: ClusterReading, host: HostFacts, flags: Flags, name: str, *, chapter: int) -> Iterator[Finding]:
+def foreign_ip(
+    cluster: ExaminedCluster, host: HostFacts, flags: Flags, name: str, *, chapter: int
+) -> Iterator[Finding]:
     """Yield a finding if a daemon is to listen at an address that its host lacks, or that only its host reaches."""
     flag, process = setting(flags, name), flags.launch.process
     if flag is None or flag.value in ("0.0.0.0", cluster.site.host(host.name).address):

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
+from runbook.cluster.cluster import question
 from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.mesos.log_causes import LOG, OF_THE_PAST
 from runbook.services.mesos.model import SlaveRecord
@@ -31,7 +32,7 @@ IN_MAINTENANCE = KnownCause(
 
 
 @cluster_rule(Area.SLAVES, "registration", MISSING, IN_MAINTENANCE, *OF_THE_PAST)
-def registration(cluster: ClusterReading) -> Iterator[Finding]:
+def registration(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Yield a finding for each slave that takes no tasks: it is in maintenance, unregistered or disconnected."""
     for name, slave in registrations(cluster).items():
         if slave and slave.deactivated:
@@ -46,6 +47,6 @@ def registration(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @question
-def registrations(cluster: ClusterReading) -> dict[str, SlaveRecord | None]:
+def registrations(cluster: ExaminedCluster) -> dict[str, SlaveRecord | None]:
     """Return the slave of each host, or None. Raises ServiceError."""
     return slaves_by_host(leader_state(cluster), slave_endpoints(cluster.site), slave_hosts(cluster))

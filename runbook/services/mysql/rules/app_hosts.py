@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule
 from runbook.cluster.causes.rule import CannotTell
+from runbook.cluster.cluster import question
 from runbook.errors import LoginRefused, NotReady, SecretError, ServiceError, TunnelFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.system import Uname
@@ -54,7 +55,7 @@ COUNTS_CHECKS = KnownCause(
 )
 
 
-def _ask_working_server(cluster: ClusterReading) -> ServerState | None:
+def _ask_working_server(cluster: ExaminedCluster) -> ServerState | None:
     """Return the state of a server that accepts the app's account; None without a server, or if it refuses.
 
     Raises CannotTell if it cannot be asked. The rule `serves` reports why.
@@ -69,7 +70,7 @@ def _ask_working_server(cluster: ClusterReading) -> ServerState | None:
 
 
 @question
-def failed_login(cluster: ClusterReading, name: str, pid: int, address: str) -> ServiceError | None:
+def failed_login(cluster: ExaminedCluster, name: str, pid: int, address: str) -> ServiceError | None:
     """Log in with the app's account from a host, or from the network of its process `pid`, and return any error."""
     try:
         with server_from(cluster, name, pid, address).session(
@@ -85,7 +86,7 @@ def failed_login(cluster: ClusterReading, name: str, pid: int, address: str) -> 
 @host_rule(
     Area.MYSQL, "logins from the slaves", HOST_BLOCKED, HOST_REFUSED, UNREACHABLE, bridged.ISOLATED, bridged.CUT_OFF
 )
-def from_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def from_slave(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a slave that cannot log in to a working server, or whose containers on Docker's bridge cannot."""
     if _ask_working_server(cluster) is None:
         return
@@ -106,7 +107,7 @@ def from_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         yield _explain_refusal(cluster, host.name, error) or bridged.explain_cut(host, server, address, evidence)
 
 
-def _explain_refusal(cluster: ClusterReading, name: str, error: ServiceError) -> Finding | None:
+def _explain_refusal(cluster: ExaminedCluster, name: str, error: ServiceError) -> Finding | None:
     """Return a finding if the server has refused a login from a host. Raises `error` if the host did not try."""
     site = cluster.site
     if isinstance(error, TunnelFailed):
@@ -121,7 +122,7 @@ def _explain_refusal(cluster: ClusterReading, name: str, error: ServiceError) ->
 
 
 @cluster_rule(Area.MYSQL, "health checks as errors", COUNTS_CHECKS, foresees=True)
-def counted_checks(cluster: ClusterReading) -> Iterator[Finding]:
+def counted_checks(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find an app with a TCP health check whose server resolves names, and so counts each check against its host."""
     state = _ask_working_server(cluster)
     if state and state.blocks_after and (app := deployed(cluster)) and has_tcp_check(app.raw):

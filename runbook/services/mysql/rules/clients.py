@@ -15,9 +15,10 @@ from typing import NamedTuple
 from pymysql.constants import ER
 
 from runbook._util.wording import first, plural
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.causes.gaps import Obstacle, note
 from runbook.cluster.causes.rule import CannotTell
+from runbook.cluster.cluster import question
 from runbook.errors import (
     BecomeFailed,
     ConnectionCut,
@@ -197,7 +198,7 @@ class ServerState:
     by_way_of: str = ""
 
 
-def published_port(cluster: ClusterReading) -> int | None:
+def published_port(cluster: ExaminedCluster) -> int | None:
     """Return the server's port on its host, as Marathon lists it; None without a task or such a port."""
     app, inside = deployed(cluster), cluster.site.mysql.container_port
     if app is None:
@@ -214,7 +215,7 @@ def published_port(cluster: ClusterReading) -> int | None:
 
 
 @question
-def server_state(cluster: ClusterReading) -> ServerState:
+def server_state(cluster: ExaminedCluster) -> ServerState:
     """Log in as root and as the app's user, and return the server's clients, locks and errors.
 
     Firewalls and grants often admit only the hosts of apps. So if this machine is kept out, a slave makes the
@@ -248,7 +249,7 @@ def _may_concern_only_this_machine(error: ServiceError) -> bool:
     return isinstance(error, EndpointUnreachable) or isinstance(error.__cause__, TimeoutError)
 
 
-def server_from(cluster: ClusterReading, name: str, pid: int, address: str) -> MySqlServer:
+def server_from(cluster: ExaminedCluster, name: str, pid: int, address: str) -> MySqlServer:
     """Return the published server at `address`, as a host reaches it; with a `pid`, from that process's network."""
     opener = partial(open_from, cluster.hosts.session(name), pid)
     label = f"{app_id(cluster.site.mysql.app)} from {name}"
@@ -337,7 +338,7 @@ def _has_error_number(error: ServiceError, *numbers: int) -> bool:
     return error.message.endswith(tuple(f"({number})" for number in numbers))
 
 
-def find_serving_container(cluster: ClusterReading) -> MySqlContainer | None:
+def find_serving_container(cluster: ExaminedCluster) -> MySqlContainer | None:
     """Return the container of a running task. None if it is paused or suspended, which the rules for apps report."""
     app = deployed(cluster)
     tasks = {task.id for task in app.tasks if task.runs} if app else set()
@@ -353,7 +354,7 @@ def find_serving_container(cluster: ClusterReading) -> MySqlContainer | None:
 
 
 @cluster_rule(Area.MYSQL, "logins and locks", *CAUSES)
-def serves(cluster: ClusterReading) -> Iterator[Finding]:
+def serves(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find a running server that refuses the accounts of the parameters, is full, read-only or locked."""
     if published_port(cluster) and isinstance(cluster.host(data_host(cluster.site).name)[AllContainers()], Unknown):
         for cause, evidence, values in judge(server_state(cluster)):

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, logged
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, logged
 from runbook.hosts.facts.containers import AllContainers, ContainerLog, InspectedContainer
 from runbook.hosts.facts.files import DirectoryEntries, PathStatus
 from runbook.hosts.facts.paths import HostFile
@@ -78,7 +78,7 @@ DATA_GONE = KnownCause(
 )
 
 
-def deployed(cluster: ClusterReading) -> MarathonApp | None:
+def deployed(cluster: ExaminedCluster) -> MarathonApp | None:
     """Return MySQL's app if the site has one and it should run. Raises ServiceError."""
     site = cluster.site
     if site.mysql.image not in site.images or not site.having("marathon"):
@@ -87,7 +87,7 @@ def deployed(cluster: ClusterReading) -> MarathonApp | None:
     return next((app for app in apps if app.instances), None)
 
 
-def containers(cluster: ClusterReading) -> list[MySqlContainer]:
+def containers(cluster: ExaminedCluster) -> list[MySqlContainer]:
     """Return the app's running and recently ended containers on its host, the newest first. Raises FactUnknown."""
     host = cluster.host(data_host(cluster.site).name)
     rows = host.value(AllContainers()) or ()
@@ -106,7 +106,7 @@ def finding(site: Site, cause: KnownCause, evidence: str, **values: object) -> F
 
 
 @cluster_rule(Area.MYSQL, "ended containers", KILLED, ENDED, *KNOWN, *OF_IMAGES)
-def ended(cluster: ClusterReading) -> Iterator[Finding]:
+def ended(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find why the last container ended, unless its successor has run long enough or is healthy.
 
     Containers from before the last change of the app's configuration are ignored, since an upgrade ends them.
@@ -135,7 +135,7 @@ def ended(cluster: ClusterReading) -> Iterator[Finding]:
             yield cause
 
 
-def _has_outlasted(cluster: ClusterReading, newest: MySqlContainer) -> bool:
+def _has_outlasted(cluster: ExaminedCluster, newest: MySqlContainer) -> bool:
     """Return whether a container has run for so long that the end of its predecessor explains nothing."""
     if not newest.running:
         return False
@@ -166,7 +166,7 @@ def of_log(site: Site, container: MySqlContainer, lines: Sequence[str]) -> Itera
 
 
 @cluster_rule(Area.MYSQL, "data directory", DATA_DENIED, DATA_GONE)
-def data(cluster: ClusterReading) -> Iterator[Finding]:
+def data(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find a running server whose directory was moved away, or given to another user. Its open files hide both."""
     site, app = cluster.site, deployed(cluster)
     if app is None or not any(_has_lasted(task.state, task.started_at, cluster.time) for task in app.tasks):

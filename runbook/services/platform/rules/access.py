@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.cluster.causes import Area, Basis, ClusterReading, KnownCause, host_rule
+from runbook.cluster.causes import Area, Basis, ExaminedCluster, KnownCause, host_rule
 from runbook.cluster.causes.gaps import Obstacle, obstacle_of
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.system import Uname
@@ -22,7 +22,7 @@ UNREACHABLE = KnownCause(
 
 
 @host_rule(Area.HOST, "SSH", UNREACHABLE)
-def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def answers(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host that does not answer over SSH. A refused login is no finding: the host stays unexamined."""
     answer = host[Uname()]
     if isinstance(answer, Unknown) and answer.error is not None and obstacle_of(answer.error) is Obstacle.SILENCE:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.causes.baseline import DAY
 from runbook.cluster.causes.thresholds import share_of
 from runbook.hosts.facts import HostFacts
@@ -54,19 +54,19 @@ FOREIGN = KnownCause(
 
 
 @host_rule(Area.DOCKER, "trusted certificates", EXPIRED, UNREADABLE)
-def of_docker(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def of_docker(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find unusable certificates among those by which Docker trusts the site's registry."""
     return _find_unusable(cluster, host, _list_trusted_files(host))
 
 
 @host_rule(Area.REGISTRY, "its certificate", EXPIRED, UNREADABLE)
-def of_registry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def of_registry(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find that the certificate which chapter 7 has installed is unusable."""
     return _find_unusable(cluster, host, [CERTIFICATE_FILE])
 
 
 @host_rule(Area.HOST, "expiry of certificates", EXPIRES, FOREIGN, foresees=True)
-def expiry(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
+def expiry(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Yield a gauge for each certificate, and a finding if it expires soon, or is unusable and of another registry."""
     limit = cluster.limits.certificate_days
     for certificate in _read_certificates(cluster, host, [CERTIFICATE_FILE, *_list_trusted_files(host)]):
@@ -104,7 +104,7 @@ def _is_in_use(site: Site, path: str) -> bool:
     return is_own and site.registry.security == "tls"
 
 
-def _find_unusable(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[Finding]:
+def _find_unusable(cluster: ExaminedCluster, host: HostFacts, paths: Sequence[str]) -> Iterator[Finding]:
     """Yield a finding for each of `paths` that the site's TLS registry needs, and that is expired or unreadable."""
     for certificate in _read_certificates(cluster, host, [path for path in paths if _is_in_use(cluster.site, path)]):
         if not certificate.days:
@@ -112,7 +112,7 @@ def _find_unusable(cluster: ClusterReading, host: HostFacts, paths: Sequence[str
             yield cause.finding(host.name, str(certificate))
 
 
-def _read_certificates(cluster: ClusterReading, host: HostFacts, paths: Sequence[str]) -> Iterator[_Certificate]:
+def _read_certificates(cluster: ExaminedCluster, host: HostFacts, paths: Sequence[str]) -> Iterator[_Certificate]:
     """Yield each existing file of `paths` with its earliest expiry, or with the reason why it is unreadable."""
     for file in (file for file in host.existing(map(FileText, paths)) if file.kind == "file"):
         try:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.causes.baseline import in_utc
 from runbook.cluster.causes.thresholds import share_of
+from runbook.cluster.cluster import question
 from runbook.engine.probes import skew, timed
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
@@ -36,7 +37,7 @@ REBOOTED = KnownCause(
 
 
 @question
-def clock_offset(cluster: ClusterReading, name: str) -> float:
+def clock_offset(cluster: ExaminedCluster, name: str) -> float:
     """Return the seconds by which a host's clock is at least ahead of this machine's; negative if behind.
 
     This runs a command on the host, because a fact does not record when it arrived.
@@ -48,7 +49,7 @@ def clock_offset(cluster: ClusterReading, name: str) -> float:
 
 
 @host_rule(Area.HOST, "clock", CLOCK_WRONG)
-def clock(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
+def clock(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Find a clock that differs from this machine's."""
     host.need(Clock())  # a silent host is not awaited again
     offset, limit = clock_offset(cluster, host.name), cluster.limits.clock_seconds
@@ -62,7 +63,7 @@ def clock(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]
 
 
 @host_rule(Area.HOST, "reboots", REBOOTED, foresees=True)
-def reboot(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def reboot(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host that has booted since the last check."""
     boot, earlier = host.need(BOOT_ID).text.strip(), cluster.baseline.hosts.get(host.name, {}).get("boot")
     if earlier and earlier != boot:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
 from runbook._util.wording import first, size
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.causes.thresholds import share_of
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.disks import Disk, DiskSpace, QuickUsage, read_mounts, unescape_mount
@@ -150,7 +150,7 @@ def used_disks(site: Site, host: HostFacts) -> list[UsedDisk]:
 
 
 @host_rule(Area.HOST, "disks that answer", HANGS)
-def known_disks(cluster: ClusterReading, host: HostFacts) -> list[Finding]:
+def known_disks(cluster: ExaminedCluster, host: HostFacts) -> list[Finding]:
     """Find a disk that hangs, as on a dead NFS server. Raises FactUnknown if another disk cannot be read."""
     directories = written_directories(cluster.site, host)
     host.load(map(Disk, directories))
@@ -163,7 +163,7 @@ def known_disks(cluster: ClusterReading, host: HostFacts) -> list[Finding]:
 
 
 @host_rule(Area.HOST, "disk space and inodes", DISK_FULL, INODES_FULL, DISK_FILLING, INODES_FILLING)
-def room(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
+def room(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Find file systems that are full, beyond the threshold, or will be full soon."""
     host.need(Disk("/"))
     for disk in used_disks(cluster.site, host):
@@ -172,7 +172,7 @@ def room(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
                 yield from _judge_usage(cluster, host.name, disk, resource)
 
 
-def _judge_usage(cluster: ClusterReading, host: str, disk: UsedDisk, resource: Resource) -> Iterator[Finding | Gauge]:
+def _judge_usage(cluster: ExaminedCluster, host: str, disk: UsedDisk, resource: Resource) -> Iterator[Finding | Gauge]:
     """Yield a gauge of a disk's space or inodes, and a finding if it is full, above the limit, or soon full."""
     mount, limits = disk.space.mount, cluster.limits
     used, free = disk.usage(resource)
@@ -203,7 +203,7 @@ def _judge_usage(cluster: ClusterReading, host: str, disk: UsedDisk, resource: R
 
 
 @host_rule(Area.HOST, "read-only mounts", READ_ONLY)
-def writable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def writable(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find file systems in use that are mounted read-only. Source: proc(5)."""
     options = read_mounts(host)
     for disk in used_disks(cluster.site, host):
@@ -213,7 +213,7 @@ def writable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.HOST, "missing mounts", NOT_MOUNTED)
-def mounted(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def mounted(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find file systems of /etc/fstab that are not mounted, although they should hold a directory in use."""
     directories = written_directories(cluster.site, host)
     for mount in _list_boot_mounts(host):
@@ -238,7 +238,7 @@ def _list_boot_mounts(host: HostFacts) -> Iterator[PurePosixPath]:
 
 
 @host_rule(Area.HOST, "data in memory", IN_MEMORY, foresees=True)
-def durable(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def durable(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the data of ZooKeeper or of the registry on a file system without a disk."""
     directories = written_directories(cluster.site, host)
     kept = {path: content for path, content in directories.items() if content in (ZOOKEEPER, REGISTRY)}
@@ -260,7 +260,7 @@ def log_sizes(site: Site, host: HostFacts) -> dict[str, int]:
 
 
 @host_rule(Area.HOST, "growth of logs", LOGS_GROW, foresees=True)
-def log_growth(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding | Gauge]:
+def log_growth(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Find directories of logs that have grown fast since the last check."""
     limit = cluster.limits.log_gb_per_day
     for directory, kilobytes in log_sizes(cluster.site, host).items():

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from runbook._util.wording import size
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule, logged
 from runbook.cluster.causes.rule import CannotTell
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import FileText, text_of
@@ -127,7 +127,7 @@ def _read_sysctl(host: HostFacts, name: str) -> list[int]:
 
 
 @host_rule(Area.HOST, "memory", NO_MEMORY)
-def memory(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def memory(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host with less than 2 % of its memory left, or of what it may commit where that is limited."""
     lines = re.findall(r"(?m)^(\w+): +(\d+) kB", host.need(FileText("/proc/meminfo")).text)
     amounts = {name: int(kilobytes) * 1024 for name, kilobytes in lines}
@@ -140,7 +140,7 @@ def memory(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.HOST, "limits of the kernel", TABLE_FULL, FEW_PORTS)
-def limits(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def limits(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find tables of the kernel that are nearly full, and a range of local ports that is too small."""
     host.load(
         FileText(path) for setting, (counted, *_) in _TABLES.items() for path in (counted, _build_sysctl_path(setting))
@@ -156,7 +156,7 @@ def limits(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.DOCKER, "forwarding", NO_FORWARDING)
-def forwarding(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def forwarding(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host with Docker's bridge that forwards nothing. Docker turns forwarding on only when it starts."""
     has_bridge = "docker0:" in (text_of(host, "/proc/net/dev") or "")
     if has_bridge and _read_sysctl(host, "net.ipv4.ip_forward") == [0]:
@@ -164,7 +164,7 @@ def forwarding(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.HOST, "the kernel's log", *LOGGED)
-def log(_: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def log(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the troubles that the kernel has reported recently."""
     return (cause.finding(host.name, line) for cause, line in logged(_read_recent_messages(host), LOGGED))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.causes.areas import only_runs_tasks
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.files import text_of
@@ -77,7 +77,7 @@ def _as_address(text: str) -> IPv4Address | None:
 
 
 @host_rule(Area.HOST, "names", NAME_UNRESOLVED, NAME_IS_LOOPBACK, PEER_UNRESOLVED, RESOLVER_HANGS)
-def names(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def names(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find names of the cluster's hosts that the host resolves wrongly, or not at all."""
     own, address = host.need(Uname()).hostname, cluster.site.host(host.name).address
     others = [peer.address for peer in _list_peers(cluster.site, host.name) if _as_address(peer.address) is None]
@@ -97,7 +97,7 @@ def names(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.HOST, "routes", ROUTE_REJECTS, LOOPBACK_DOWN)
-def routes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def routes(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find routes that discard the packets for another host (/proc/net/route), and a loopback interface that
     is down.
     """

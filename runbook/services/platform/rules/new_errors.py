@@ -17,7 +17,7 @@ from pathlib import PurePosixPath
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.causes.areas import ROLE
 from runbook.cluster.causes.rule import CannotTell, Rule
 from runbook.errors import RunbookError, SecretError, ServiceError
@@ -103,7 +103,7 @@ class ServerLog:
         return {sha256(_NUMBER.sub("", line).encode())[:12]: line for line in masked}
 
 
-def _read_daemon(kind: type[HostDaemon], cluster: ClusterReading, host: HostFacts) -> ServerLog | None:
+def _read_daemon(kind: type[HostDaemon], cluster: ExaminedCluster, host: HostFacts) -> ServerLog | None:
     """Return the error lines that the daemon `kind` has logged on a host; None if it does not run."""
     daemon = kind(cluster, host)
     if daemon.process is None:  # other rules tell why
@@ -113,7 +113,7 @@ def _read_daemon(kind: type[HostDaemon], cluster: ClusterReading, host: HostFact
     return ServerLog(daemon.program, _search_output(daemon), log_command(daemon))
 
 
-def _count_hours(cluster: ClusterReading) -> int:
+def _count_hours(cluster: ExaminedCluster) -> int:
     """Return how many hours to search, so that nothing since the previous check is left out."""
     if not cluster.baseline.time:
         return HOURS
@@ -135,7 +135,7 @@ def _search_output(daemon: HostDaemon) -> list[str]:
     return host.need(errors).messages_since(started)
 
 
-def _search_container(cluster: ClusterReading, host: HostFacts, container: ContainerDetails) -> list[str]:
+def _search_container(cluster: ExaminedCluster, host: HostFacts, container: ContainerDetails) -> list[str]:
     """Return a container's recent error lines; if Docker cannot search its log, its last lines, unfiltered."""
     answer = host[ContainerMatches(container.id, LINES, hours=_count_hours(cluster), pattern=_LEVEL, ignored=_ROUTINE)]
     if isinstance(answer, Found):
@@ -171,7 +171,7 @@ def _list_rotated_logs(member: ZooKeeperOnHost, log: PurePosixPath) -> list[str]
     return [file.path for file in reversed(newest_first(files)) if file.modified >= since]
 
 
-def _read_mysql(cluster: ClusterReading, host: HostFacts) -> ServerLog | None:
+def _read_mysql(cluster: ExaminedCluster, host: HostFacts) -> ServerLog | None:
     """Return the errors in the log of MySQL's running container; None if it does not run on this host."""
     site = cluster.site
     if site.mysql.image not in site.images or host.name != data_host(site).name:
@@ -187,7 +187,7 @@ def _read_mysql(cluster: ClusterReading, host: HostFacts) -> ServerLog | None:
     return None
 
 
-def _find_mysql_log(cluster: ClusterReading, host: HostFacts, container: ContainerDetails) -> str:
+def _find_mysql_log(cluster: ExaminedCluster, host: HostFacts, container: ContainerDetails) -> str:
     """Return the path on the host of the file that the server's `log_error` names; empty if it names none."""
     try:
         name = server_state(cluster).log_error
@@ -200,7 +200,7 @@ def _find_mysql_log(cluster: ClusterReading, host: HostFacts, container: Contain
     return path if file and file.kind == "file" else ""
 
 
-_READERS: Mapping[Area, Callable[[ClusterReading, HostFacts], ServerLog | None]] = {
+_READERS: Mapping[Area, Callable[[ExaminedCluster, HostFacts], ServerLog | None]] = {
     **{
         kind.area: partial(_read_daemon, kind)
         for kind in (DockerOnHost, ZooKeeperOnHost, MasterOnHost, SlaveOnHost, MarathonOnHost)
@@ -214,7 +214,7 @@ def _make_rule(area: Area) -> Rule:
     cause = MYSQL_ERRORS if area is Area.MYSQL else NEW_ERRORS
 
     @host_rule(area, "new errors", cause, foresees=True)
-    def find_new_errors(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+    def find_new_errors(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         try:
             log = _READERS[area](cluster, host)
         except FactUnknown as error:  # many a log driver cannot be read, and other rules report a host that cannot
@@ -242,11 +242,11 @@ def _quote_errors(cause: KnownCause, host: str, log: ServerLog, errors: Sequence
     return replace(finding, cause=f"{log.program} has logged new errors", command=log.command, command_host=host)
 
 
-def _get_known_fingerprints(cluster: ClusterReading, host: str, area: Area) -> list[str]:
+def _get_known_fingerprints(cluster: ExaminedCluster, host: str, area: Area) -> list[str]:
     return list(cluster.baseline.hosts.get(host, {}).get(STORED, {}).get(area, ()))
 
 
-def collect_fingerprints(cluster: ClusterReading, host: HostFacts) -> dict[str, list[str]]:
+def collect_fingerprints(cluster: ExaminedCluster, host: HostFacts) -> dict[str, list[str]]:
     """Return the fingerprints of a host's errors by area, for the next check. They reveal nothing of the lines."""
     fingerprints = {}
     for area, read in _READERS.items():

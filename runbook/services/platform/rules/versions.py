@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from runbook._util.wording import first
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.services.common.versions import version_numbers, without_distribution
@@ -20,7 +20,7 @@ from runbook.services.mesos.questions import leader_state, master_views, slave_h
 from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersions
 from runbook.services.versions.order import unreadable
 from runbook.services.versions.review import unfit
-from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Role
 from runbook.views.findings import Finding, Severity
 
@@ -71,7 +71,7 @@ SLAVE_OLDER = _define_risk("slave-too-old", "a slave is too old for a master", "
 
 
 @host_rule(Area.HOST, "versions", UNKNOWN, UNFIT, UNFINISHED, foresees=True)
-def packages(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def packages(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the unfit packages of a host, and the daemons that await their restart."""
     site, parameters = cluster.site.on(host.name), cluster.site.host(host.name)
     versions = HostVersions.read(site, host)
@@ -87,16 +87,16 @@ def packages(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.ZOOKEEPER, "versions", ZOOKEEPERS, foresees=True)
-def of_zookeeper(cluster: ClusterReading) -> Iterator[Finding]:
+def of_zookeeper(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Compare the versions that the members report."""
-    members = ensemble(cluster).members
+    members = zookeeper_ensemble(cluster).members
     yield from _report_mixed_versions(
         ZOOKEEPERS, {member.host: member.stats.version for member in members if member.stats}
     )
 
 
 @cluster_rule(Area.SLAVES, "versions", MASTERS, SLAVE_NEWER, SLAVE_OLDER, foresees=True)
-def of_mesos(cluster: ClusterReading) -> Iterator[Finding]:
+def of_mesos(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Compare the versions of the masters with each other, and with those of the registered slaves."""
     masters = {name: view.version for name, view in master_views(cluster).items() if isinstance(view, MasterView)}
     slaves = leader_state(cluster).slaves
@@ -112,13 +112,13 @@ def of_mesos(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @cluster_rule(Area.MARATHON, "versions", MARATHONS, foresees=True)
-def of_marathon(cluster: ClusterReading) -> Iterator[Finding]:
+def of_marathon(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Compare the packages: over HTTP, every instance reports the leader's version."""
     yield from _report_mixed_versions(MARATHONS, _read_installed_versions(cluster, "marathon"))
 
 
 @cluster_rule(Area.DOCKER, "versions", DOCKERS, foresees=True)
-def of_docker(cluster: ClusterReading) -> Iterator[Finding]:
+def of_docker(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Compare the packages of Docker, except on hosts to which the parameters give their own version."""
     own = {host.name for host in cluster.site.hosts if host.overrides.get("docker.version")}
     installed = _read_installed_versions(cluster, "docker")
@@ -127,7 +127,7 @@ def of_docker(cluster: ClusterReading) -> Iterator[Finding]:
     )
 
 
-def _read_installed_versions(cluster: ClusterReading, role: Role) -> dict[str, str]:
+def _read_installed_versions(cluster: ExaminedCluster, role: Role) -> dict[str, str]:
     """Return the package version of a role by host name, without the hosts on which it is missing or unreadable."""
     versions = {}
     for host in cluster.site.having(role):

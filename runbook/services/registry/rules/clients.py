@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
+from runbook.cluster.cluster import question
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_json, docker_daemon
 from runbook.hosts.facts.files import FileDigest, FileText
@@ -76,14 +77,14 @@ UNREACHABLE = KnownCause(
 
 
 @question
-def authority(cluster: ClusterReading) -> bytes:
+def authority(cluster: ExaminedCluster) -> bytes:
     """Return the CA of the site's registry; empty without TLS. Raises ParameterError if Docker would refuse it."""
     certificate = Certificate.of(cluster.site)
     return certificate.ca if certificate else b""
 
 
 @host_rule(Area.DOCKER, "trust in the registry", UNTRUSTED, UNVERIFIED)
-def trust(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def trust(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a running Docker that does not trust the registry as the parameters require."""
     site, address = cluster.site, cluster.site.registry_address
     if address is None:
@@ -127,7 +128,7 @@ def _build_untrusted_finding(site: Site, host: str, evidence: str) -> Finding:
 
 
 @host_rule(Area.DOCKER, "insecure registries", SET_TWICE, foresees=True)
-def set_twice(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def set_twice(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find insecure registries that are both in Docker's unit and in daemon.json."""
     host.load([FileText(SETTINGS), Unit(UNIT)])
     if cluster.site.registry_address is None or KEY not in daemon_json(host) or host.value(Unit(UNIT)) is None:
@@ -138,7 +139,7 @@ def set_twice(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.DOCKER, "way to the registry", PROXIED, BLOCKED, UNREACHABLE)
-def way(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def way(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Yield a finding if Docker sends its requests for the registry to a proxy, or the host gets no answer from it."""
     site, address = cluster.site, cluster.site.registry_address
     if address is None or failure(cluster) or (report := host.value(DockerInfo())) is None:

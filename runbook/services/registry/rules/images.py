@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.causes.rule import CannotTell
+from runbook.cluster.cluster import question
 from runbook.services.marathon.apps.next_start import find_unserved, needs_registry
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import listed_apps
@@ -24,7 +25,7 @@ GONE = KnownCause(
 
 
 @cluster_rule(Area.APPS, "images in the registry", GONE, foresees=True)
-def images(cluster: ClusterReading) -> Iterator[Finding]:
+def images(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the apps with a running task whose image the site's registry lacks."""
     site = cluster.site
     apps = [app for app in map(MarathonApp.of, listed_apps(cluster)) if app.running and needs_registry(site, app)]
@@ -39,6 +40,6 @@ def images(cluster: ClusterReading) -> Iterator[Finding]:
 
 
 @question
-def unserved(cluster: ClusterReading, asked: frozenset[str]) -> set[str]:
+def unserved(cluster: ExaminedCluster, asked: frozenset[str]) -> set[str]:
     """Return the images that the registry lacks. Raises ServiceError."""
     return find_unserved(cluster.site, asked)

@@ -9,7 +9,8 @@ import re
 from collections.abc import Iterator
 
 from runbook._util.wording import first
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule, logged
+from runbook.cluster.cluster import question
 from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import ContainerDetails
@@ -136,7 +137,7 @@ def served(site: Site) -> ServedPort:
     return ServedPort("registry", 7, host, settings.container, tag, *ports, "/v2/", AT_START)
 
 
-def failure(cluster: ClusterReading) -> ServiceError | None:
+def failure(cluster: ExaminedCluster) -> ServiceError | None:
     """Return the error that this machine gets from the registry, if any. Raises SecretError."""
     try:
         is_read_only(cluster)
@@ -146,7 +147,7 @@ def failure(cluster: ClusterReading) -> ServiceError | None:
 
 
 @host_rule(Area.REGISTRY, "answers", SILENT, READ_ONLY)
-def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def answers(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a registry that does not answer this machine, or allows no uploads."""
     if error := failure(cluster):
         yield SILENT.finding(host.name, error.message, hint=error.hint or "read the log of its container")
@@ -155,14 +156,14 @@ def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.REGISTRY, "container", *CAUSES, *AT_START)
-def container(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def container(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find why the registry does not answer."""
     if error := failure(cluster):
         yield from served(cluster.site).explain(host, error)
 
 
 @host_rule(Area.REGISTRY, "storage", *OF_STORAGE, DIRECTORY_GONE, NO_DELETIONS)
-def writes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def writes(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Yield a running registry's storage errors since its last upload, a lost directory, and disabled deletion."""
     running = _find_running_container(cluster.site, host)
     if running is None:
@@ -182,14 +183,14 @@ def writes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 
 @host_rule(Area.REGISTRY, "damaged files", *storage.DAMAGES)
-def files(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def files(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the files that a full disk or a crash has left without their content."""
     if _find_running_container(cluster.site, host):
         yield from damaged(cluster)
 
 
 @question
-def damaged(cluster: ClusterReading) -> list[Finding]:
+def damaged(cluster: ExaminedCluster) -> list[Finding]:
     """Return the damaged files of a running registry; none if it keeps its images elsewhere. Raises StepFailed."""
     host = cluster.host(cluster.site.having("registry")[0].name)
     running = _find_running_container(cluster.site, host)

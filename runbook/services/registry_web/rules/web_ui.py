@@ -7,8 +7,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from runbook._util.concurrency import run_concurrently
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule, logged
 from runbook.cluster.causes.gaps import note
+from runbook.cluster.cluster import question
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import ServiceError
 from runbook.hosts.facts import HostFacts
@@ -103,7 +104,7 @@ NOT_LISTED = KnownCause(
 
 
 @question
-def listings(cluster: ClusterReading) -> Mapping[str, CheckOutcome | ServiceError]:
+def listings(cluster: ExaminedCluster) -> Mapping[str, CheckOutcome | ServiceError]:
     """Return for each host whether its web UI lists what the registry has, or the error if it does not answer.
 
     With `cluster.patience`, only the first page is compared. Raises SecretError, and the errors of the registry.
@@ -126,7 +127,7 @@ def listings(cluster: ClusterReading) -> Mapping[str, CheckOutcome | ServiceErro
 
 
 @host_rule(Area.WEB_UI, "container and list", *CAUSES, *OF_JAVA, OTHER_REGISTRY, VARIABLES_IGNORED, CUT_OFF, NOT_LISTED)
-def lists(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def lists(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find why a web UI does not list the registry. If the registry is silent, examine only the web UI's container."""
     site = cluster.site
     served = _describe_service(site, site.host(host.name))

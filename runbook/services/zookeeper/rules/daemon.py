@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import cached_property
 
-from runbook.cluster.causes import Area, ClusterReading, KnownCause
+from runbook.cluster.causes import Area, ExaminedCluster, KnownCause
 from runbook.cluster.causes.rule import Rule
 from runbook.engine.change import Change
 from runbook.errors import StepFailed
@@ -23,7 +23,7 @@ from runbook.services.common.rules.log import recent_lines
 from runbook.services.zookeeper.config import myid_path, pid_file, zoo_cfg_path
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.member import HostMember, boot_starters, unit_of
-from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.report import MemberReport, warnings_among
 from runbook.steps.services import Guard
 from runbook.views.findings import Finding, Severity
@@ -51,7 +51,7 @@ class ZooKeeperOnHost(HostDaemon):
     @property
     def serves(self) -> bool:
         """Whether the member answers this machine as a part of the ensemble."""
-        asked = ensemble(self.cluster)
+        asked = zookeeper_ensemble(self.cluster)
         member = asked[self.host.name]
         return member.stats is not None and (member.mode != "standalone" or len(asked.members) == 1)
 
@@ -138,7 +138,7 @@ class ZooKeeperOnHost(HostDaemon):
         return self.process.user if self.process else self.report.member.user
 
     def guard(self) -> Guard:
-        return MemberGuard(self.cluster.site, self.cluster.hosts)
+        return MemberGuard(self.cluster.site, self.cluster.afresh)
 
     def change_by_chapter(self) -> Change:
         """Return the start or restart that chapter 1 would make after writing myid and zoo.cfg, for the guard."""
@@ -159,14 +159,16 @@ class ZooKeeperOnHost(HostDaemon):
     @property
     def others_have_quorum(self) -> bool:
         """Whether a majority of the voters serves without this member."""
-        asked = ensemble(self.cluster)
+        asked = zookeeper_ensemble(self.cluster)
         serving = [voter.host for voter in asked.voters if voter.mode in ("leader", "follower")]
         return len(set(serving) - {self.host.name}) >= asked.majority
 
     @property
     def _others_serve(self) -> bool:
         return all(
-            member.stats is not None for member in ensemble(self.cluster).members if member.host != self.host.name
+            member.stats is not None
+            for member in zookeeper_ensemble(self.cluster).members
+            if member.host != self.host.name
         )
 
     def why_not_at_boot(self) -> str:
@@ -220,7 +222,7 @@ def member_rule(title: str, *causes: KnownCause) -> Callable[[Judge], Rule]:
     """
 
     def declare(judge: Judge) -> Rule:
-        def judged(cluster: ClusterReading, host: HostFacts) -> Iterable[Finding]:
+        def judged(cluster: ExaminedCluster, host: HostFacts) -> Iterable[Finding]:
             member = ZooKeeperOnHost(cluster, host)
             if member.container is None and member.is_installed:
                 for finding in judge(member):

@@ -16,7 +16,7 @@ from runbook.hosts.facts.users import DeniedPaths, reader_name
 from runbook.services.common.rules.log_causes import CANNOT_WRITE
 from runbook.services.zookeeper.lost_data import DataFileNames
 from runbook.services.zookeeper.member import is_directory
-from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.report import MemberReport
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost, member_rule
 from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY
@@ -100,7 +100,7 @@ def lost_files(member: ZooKeeperOnHost) -> Iterator[Finding]:
     if member.process is None or not report.same_data_dir:
         return
     stored = DataFileNames.read(report.member, member.process, report.member.config)
-    if stored is None or not stored.are_lost(ensemble(member.cluster)[member.host.name]):
+    if stored is None or not stored.are_lost(zookeeper_ensemble(member.cluster)[member.host.name]):
         return
     if member.others_have_quorum:
         how = "stop the member, and start it with chapter 1: it copies the leader's data. If several have lost their "
@@ -178,7 +178,7 @@ def moved_aside(member: ZooKeeperOnHost, finding: Finding, stores: Sequence[str]
 
     It is returned unchanged unless the member is down, has no container, and another member leads with data.
     """
-    leaders = [leader for leader in ensemble(member.cluster).leaders if leader.host != member.host.name]
+    leaders = [leader for leader in zookeeper_ensemble(member.cluster).leaders if leader.host != member.host.name]
     if member.process is not None or member.container or not any(leader.has_data for leader in leaders):
         return finding
     now = int(member.host.need(Clock()).now)

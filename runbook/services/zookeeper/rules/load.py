@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook._util.wording import plural, size
-from runbook.cluster.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
+from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule
 from runbook.cluster.causes.thresholds import share_of
+from runbook.cluster.cluster import question
 from runbook.hosts.facts import HostFacts
 from runbook.services.marathon.instances.checks import StoredState
-from runbook.services.zookeeper.questions import ensemble, member_loads
+from runbook.services.zookeeper.questions import member_loads, zookeeper_ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.services.zookeeper.rules.log_causes import TOO_MANY_CONNECTIONS
 from runbook.views.findings import Finding, Severity
@@ -52,14 +53,14 @@ LARGE_ZNODE = _define_risk(
 )
 
 
-def _find_busiest_client(cluster: ClusterReading, name: str) -> tuple[str, int]:
+def _find_busiest_client(cluster: ExaminedCluster, name: str) -> tuple[str, int]:
     """Return the client with the most connections to a member, and their number; 0 if that is not known."""
     load = member_loads(cluster).get(name)
     return max(load.clients.items() if load else (), key=lambda item: item[1], default=("", 0))
 
 
 @host_rule(Area.ZOOKEEPER, "connection limit", TOO_MANY_CONNECTIONS)
-def connection_limit(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def connection_limit(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a client that has reached maxClientCnxns: every further daemon on its host is refused."""
     client, count = _find_busiest_client(cluster, host.name)
     member = ZooKeeperOnHost(cluster, host)
@@ -75,7 +76,7 @@ def connection_limit(cluster: ClusterReading, host: HostFacts) -> Iterator[Findi
 
 
 @cluster_rule(Area.ZOOKEEPER, "connections", MANY_CONNECTIONS, foresees=True)
-def connections(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
+def connections(cluster: ExaminedCluster) -> Iterator[Finding | Gauge]:
     """Measure the connections of each member's busiest client."""
     limit = cluster.limits.connections_per_client
     for name in member_loads(cluster):
@@ -90,9 +91,9 @@ def connections(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
 
 
 @cluster_rule(Area.ZOOKEEPER, "znodes", MANY_ZNODES, MANY_EPHEMERALS, foresees=True)
-def znodes(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
+def znodes(cluster: ExaminedCluster) -> Iterator[Finding | Gauge]:
     """Count all znodes, and the ephemeral ones."""
-    counts = [member.stats.znodes for member in ensemble(cluster).members if member.stats]
+    counts = [member.stats.znodes for member in zookeeper_ensemble(cluster).members if member.stats]
     ephemerals = [load.ephemerals for load in member_loads(cluster).values() if load.ephemerals is not None]
     for cause, what, numbers, limit in (
         (MANY_ZNODES, "znodes", counts, cluster.limits.znodes),
@@ -108,15 +109,15 @@ def znodes(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
 
 
 @question
-def stored_state(cluster: ClusterReading) -> StoredState:
+def stored_state(cluster: ExaminedCluster) -> StoredState:
     """Return the sizes of Marathon's znodes. Raises ServiceError and SecretError."""
     return StoredState.ask(cluster.site)
 
 
 @cluster_rule(Area.ZOOKEEPER, "sizes of znodes", LARGE_ZNODE, foresees=True)
-def sizes(cluster: ClusterReading) -> Iterator[Finding | Gauge]:
+def sizes(cluster: ExaminedCluster) -> Iterator[Finding | Gauge]:
     """Measure Marathon's largest znodes."""
-    if not cluster.site.having("marathon") or not any(member.stats for member in ensemble(cluster).members):
+    if not cluster.site.having("marathon") or not any(member.stats for member in zookeeper_ensemble(cluster).members):
         return
     limits = cluster.limits
     largest_first = sorted(stored_state(cluster).sizes.items(), key=lambda item: -item[1])

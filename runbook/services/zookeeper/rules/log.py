@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from runbook.cluster.causes import Area, ClusterReading, KnownCause, host_rule, logged
+from runbook.cluster.causes import Area, ExaminedCluster, KnownCause, host_rule, logged
 from runbook.cluster.causes.gaps import current_contacts
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
@@ -39,7 +39,7 @@ def _is_explained(member: ZooKeeperOnHost) -> bool:
 
 
 @host_rule(Area.ZOOKEEPER, "log", *dict.fromkeys((*NOT_STARTING, *NOT_SERVING)), FAILED, KEEPS_ENDING)
-def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def log(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the most specific cause in the log, or else show with which error the member has ended."""
     member = ZooKeeperOnHost(cluster, host)
     if member.serves or (member.process is None and not member.has_ended):

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from runbook._util.wording import plural
-from runbook.cluster.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
+from runbook.cluster.causes import Area, Basis, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule
 from runbook.cluster.causes.rule import CannotTell
 from runbook.hosts.facts import HostFacts
 from runbook.services.common.rules import network
-from runbook.services.zookeeper.checks import DIVERGED_HINT, Ensemble, EnsembleMember
-from runbook.services.zookeeper.questions import divergence, ensemble
+from runbook.services.zookeeper.ensemble import DIVERGED_HINT, Ensemble, EnsembleMember
+from runbook.services.zookeeper.questions import divergence, zookeeper_ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.views.findings import ApplyCommand, Finding
 
@@ -65,9 +65,9 @@ OUT_OF_SYNC = KnownCause(
 
 
 @cluster_rule(Area.ZOOKEEPER, "quorum", NO_QUORUM, SEVERAL_LEADERS, STANDALONE, NOT_SERVING, OUT_OF_SYNC)
-def quorum(cluster: ClusterReading) -> Iterator[Finding]:
+def quorum(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find a lost quorum, several leaders, and members that are standalone, not serving or out of sync."""
-    reported = ensemble(cluster)
+    reported = zookeeper_ensemble(cluster)
     standalone = [member for member in reported.members if member.mode == "standalone" and len(reported.members) > 1]
     silent = [member for member in reported.members if member.stats is None]
     has_quorum = bool(reported.leaders) or any(member.mode in ("follower", "observer") for member in reported.members)
@@ -99,17 +99,17 @@ def _find_leader_problems(asked: Ensemble, *, all_serve: bool) -> Iterator[Findi
 
 
 @cluster_rule(Area.ZOOKEEPER, "same data", OUT_OF_SYNC)
-def same_data(cluster: ClusterReading) -> Iterator[Finding]:
+def same_data(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find members that serve under one leader, but with different data, as after one of them ran alone."""
-    if not ensemble(cluster).is_joined:
+    if not zookeeper_ensemble(cluster).is_joined:
         raise CannotTell
     if evidence := divergence(cluster):
         yield replace(OUT_OF_SYNC.finding("", evidence), hint=DIVERGED_HINT)
 
 
 @host_rule(Area.ZOOKEEPER, "ports between members", *network.CAUSES)
-def between_members(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
+def between_members(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find why other members cannot connect to the quorum port or the election port."""
     member = ZooKeeperOnHost(cluster, host)
-    is_in_doubt = any(other.mode == "not serving" for other in ensemble(cluster).members)
+    is_in_doubt = any(other.mode == "not serving" for other in zookeeper_ensemble(cluster).members)
     yield from network.obstacles(member, member.ports[1:], ["zookeeper"], only_filtered=not is_in_doubt)

@@ -17,7 +17,7 @@ import yaml
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from runbook.cluster.causes import ClusterReading, reading
+from runbook.cluster.causes import ExaminedCluster, examined_cluster
 from runbook.cluster.causes.diagnosis import check_everything
 from runbook.engine.applying import fetching
 from runbook.engine.applying.fetching import fetch
@@ -40,12 +40,12 @@ def record(site: Site) -> ClusterRecording:
     """Ask the services as `status` does, run all rules, and return what was read."""
     recording = ClusterRecording(time.time(), _parameters(site))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(reading, "time", SimpleNamespace(time=lambda: recording.time))
+        patch.setattr(examined_cluster, "time", SimpleNamespace(time=lambda: recording.time))
         _tap_facts(recording, patch)
         _tap_ports(recording, patch)
         _tap_mysql(recording, patch)
         ClusterStatus.ask(site)
-        with ClusterReading(site, patience=None) as cluster:
+        with ExaminedCluster(site, patience=None) as cluster:
             check_everything(cluster)
     with suppress(ServiceError), session_of(site) as zookeeper:
         recording.znodes = dict(_znodes(zookeeper, "/"))

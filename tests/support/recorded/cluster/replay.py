@@ -20,7 +20,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import ZnodeStat
 from urllib3.connection import HTTPConnection
 
-from runbook.cluster.causes import reading
+from runbook.cluster.causes import examined_cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.undo import host_note
 from runbook.errors import StepFailed, TunnelFailed
@@ -44,7 +44,7 @@ PASSWORDS = {"REPLAY_PASSWORD": "no-secret-of-the-user", "REPLAY_ROOT_PASSWORD":
 def replay(recording: ClusterRecording, patch: pytest.MonkeyPatch, directory: Path) -> Site:
     """Put the recording in the place of the cluster until `patch` is undone, and return its site."""
     patch.setattr(socket, "socket", lambda *_, **__: pytest.fail("the replay has opened a socket"))
-    patch.setattr(reading, "time", SimpleNamespace(time=lambda: recording.time))
+    patch.setattr(examined_cluster, "time", SimpleNamespace(time=lambda: recording.time))
     patch.setattr(clocks, "clock_offset", lambda *_: 0.0)  # the nodes of a lab have the clock of its machine
     patch.setattr(Hosts, "reading", lambda _, name: _facts(recording, name))
     patch.setattr(SshSession, "connect", _no_script)

@@ -21,8 +21,8 @@ from runbook.operations.drain import command, quorums
 from runbook.operations.drain.command import command_lock, run_command
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.daemon import MasterDaemon
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.ensemble import Ensemble
 from tests.support.samples.mesos_site import site
 
 Event = dict[str, Any]

@@ -17,8 +17,9 @@ from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.daemon import MasterDaemon
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.daemon import ZooKeeperDaemon
+from runbook.services.zookeeper.ensemble import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from tests.support.models.host import on_models
 from tests.support.models.mesos import MesosHost
@@ -60,7 +61,7 @@ def answer(
 ) -> None:
     monkeypatch.setattr(quorums, "completeness", lambda *_: CheckOutcome(is_complete, "complete"))
     monkeypatch.setattr("runbook.services.mesos.master.guards.with_votes", lambda site, ensemble, hosts: ensemble)
-    monkeypatch.setattr(Ensemble, "ask", lambda _: members)
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: members)
     monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
     rejoins = CheckOutcome(can_rejoin, "a new process may not rejoin")
     for kind in (ZooKeeperDaemon, MasterDaemon, MarathonDaemon):

@@ -34,10 +34,11 @@ from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.model import ClusterState
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import ZooCfg, server_lines
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
 from runbook.services.zookeeper.member_service import MemberService
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 from tests.support.hosts.local import LocalHost
@@ -155,7 +156,9 @@ def test_leaving_member_that_was_left_stopped_is_started(
     def restart(hosts: Hosts, steps: object, before: Callable[..., CheckOutcome], **_: object) -> None:
         spared.update({host.name: before(host).holds for host in hosts})
 
-    monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(tuple(member(host.name) for host in before.hosts)))
+    monkeypatch.setattr(
+        zookeeper_ensemble, "ask", lambda site: Ensemble(tuple(member(host.name) for host in before.hosts))
+    )
     on_models(monkeypatch, ModelHost)
     monkeypatch.setattr(
         RunningMember, "read", lambda _, host: RunningMember("1" if host.name in running else "", "", config_of(known))
@@ -174,7 +177,7 @@ def unchanged(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     applied: list[object] = []
     monkeypatch.setattr(Hosts, "apply", lambda *arguments, **_: applied.append(arguments))
     monkeypatch.setattr(Hosts, "rolling", lambda *arguments, **_: applied.append(arguments))
-    monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(()))
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda site: Ensemble(()))
     monkeypatch.setattr(Ensemble, "led", lambda _: CheckOutcome(True, "node1 leads"))
     yield
     assert applied == []

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from runbook.cluster.cluster import reading_over
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.fact import Fetched
 from runbook.hosts.facts.firewall import FilterRules
@@ -16,9 +17,9 @@ from runbook.services.common.links import check_routes
 from runbook.services.marathon.instances import checks as marathon
 from runbook.services.mesos.master import guards as masters
 from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.peers import can_rejoin
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
 from tests.support.models.host import ModelHost
@@ -56,11 +57,11 @@ def elect_on(monkeypatch: pytest.MonkeyPatch, prefix: str) -> None:
 def modes(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     modes = {"node1": "leader", "node2": "follower", "node3": "follower"}
 
-    def ask(site: Site) -> SimpleNamespace:
+    def ask(_: object) -> SimpleNamespace:
         members = [SimpleNamespace(host=name, mode=mode, votes=mode != "observer") for name, mode in modes.items()]
         return SimpleNamespace(members=members)
 
-    monkeypatch.setattr(Ensemble, "ask", ask)
+    monkeypatch.setattr(zookeeper_ensemble, "ask", ask)
     elect_on(monkeypatch, "198.51.100.1")
     return modes
 
@@ -87,7 +88,7 @@ def modes(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     ],
 )
 def test_a_member_needs_both_peer_ports(modes, faults, rules: str, port: int | None) -> None:
-    outcome = can_rejoin(SITE, "node2", hosts_with(FOLLOWERS | faults, rules))
+    outcome = can_rejoin(SITE, "node2", reading_over(hosts_with(FOLLOWERS | faults, rules)))
     assert outcome.holds is (port is None)
     assert port is None or f"cannot connect to port {port}" in outcome.text
     assert port is None or not rules or f"--dport {port} -j ACCEPT" in outcome.hint
@@ -99,7 +100,7 @@ def test_a_member_needs_both_peer_ports(modes, faults, rules: str, port: int | N
 )
 def test_a_port_that_no_serving_member_needs_is_ignored(modes, host: str, mode: str, port: int) -> None:
     modes[host] = mode
-    assert can_rejoin(SITE, "node2", hosts_with(FOLLOWERS | {("node3", port): SILENT})).holds
+    assert can_rejoin(SITE, "node2", reading_over(hosts_with(FOLLOWERS | {("node3", port): SILENT}))).holds
 
 
 @pytest.mark.parametrize(("closed", "holds"), [(NAMES[:2], True), (NAMES[1:], True), (NAMES, False)])
@@ -125,11 +126,13 @@ def test_masters_and_marathon_need_their_ports(monkeypatch: pytest.MonkeyPatch, 
 def test_members_may_elect_on_the_network_of_their_zoo_cfg(modes, monkeypatch, elsewhere, holds: bool) -> None:
     elect_on(monkeypatch, "203.0.113.")
     faults = FOLLOWERS | {(name, 3888): REFUSED for name in NAMES} | elsewhere
-    assert can_rejoin(SITE, "node2", hosts_with(faults)).holds is holds
+    assert can_rejoin(SITE, "node2", reading_over(hosts_with(faults))).holds is holds
 
 
 def test_a_connection_that_was_not_tried_does_not_count_as_open(modes) -> None:
-    outcome = can_rejoin(SITE, "node2", hosts_with(FOLLOWERS | {("node3", 3888): Unknown("bash was killed")}))
+    outcome = can_rejoin(
+        SITE, "node2", reading_over(hosts_with(FOLLOWERS | {("node3", 3888): Unknown("bash was killed")}))
+    )
     assert (outcome.holds, outcome.evaluated) == (False, False)
     assert "bash was killed" in outcome.text
 

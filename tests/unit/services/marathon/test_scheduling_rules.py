@@ -45,7 +45,7 @@ from runbook.services.mesos.rules import logs, masters, settings, slaves
 from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mesos.slave.tasks import ended_tasks
 from runbook.services.platform.rules import versions
-from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from runbook.views.findings import Finding
 from runbook.views.headroom import Gauge
@@ -337,7 +337,7 @@ def test_versions_that_differ_between_hosts() -> None:
 
     members = [SimpleNamespace(host=name, stats=SimpleNamespace(version="3.4.6")) for name in NAMES]
     hosts = {"node1": host("1.1.1-1", "1.11.1-1"), "node2": host("1.4.0-1", "1.12.0-1")}
-    cluster = model(three(), [], {ensemble: SimpleNamespace(members=members)}, **hosts)
+    cluster = model(three(), [], {zookeeper_ensemble: SimpleNamespace(members=members)}, **hosts)
     assert ids(cluster.found(versions.of_marathon)) == [("", "version.marathon-differs")]
     assert ids(cluster.found(versions.of_docker)) == [("", "version.docker-differs")]
     assert cluster.found(versions.of_zookeeper) == []

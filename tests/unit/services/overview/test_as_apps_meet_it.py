@@ -130,7 +130,7 @@ def test_containers_that_fare_as_their_host_are_not_blamed(cluster, reply):
 )
 def test_a_slave_logs_in_if_this_machine_is_kept_out(cluster, monkeypatch, own, errors, state, words):
     monkeypatch.setattr(clients, "ask", lambda server, *_: ServerState(errors if isinstance(server, Mock) else (own,)))
-    cluster.derived.add(server_state.__wrapped__)
+    cluster.derived.add(server_state)
     if errors is None:
         cluster.models["node2"] = Unknown("", HostUnreachable("no SSH"))
     row = ask_row(cluster)
@@ -149,9 +149,9 @@ def test_a_slave_logs_in_if_this_machine_is_kept_out(cluster, monkeypatch, own, 
 def test_a_server_that_counts_health_checks_is_a_risk(cluster, changed, limit):
     variables = {"skip_name_resolve": "OFF", "host_cache_size": "279", "max_connect_errors": "100"} | changed
     assert count_allowed_errors(variables) == limit
-    cluster.given[server_state.__wrapped__] = ServerState(blocks_after=limit)
+    cluster.given[server_state] = ServerState(blocks_after=limit)
     assert len(cluster.found(app_hosts.counted_checks)) == bool(limit)
-    cluster.given[listed_apps.__wrapped__] = [APP | {"healthChecks": []}]
+    cluster.given[listed_apps] = [APP | {"healthChecks": []}]
     assert cluster.found(app_hosts.counted_checks) == []
 
 

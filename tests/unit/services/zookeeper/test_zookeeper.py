@@ -14,9 +14,9 @@ import pytest
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
 from runbook.services.common.zookeeper_session import session
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
 from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
 from tests.support.recorded.zookeeper import recorded, site
 
 # answers of members

@@ -29,10 +29,10 @@ from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.hosts.facts.system import ProgramPath, SystemName, Uname
 from runbook.hosts.facts.users import DeniedPaths
 from runbook.services.common.rules.guarded import refused_apply, refused_start
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import PROCESS, server_lines
-from runbook.services.zookeeper.questions import divergence, ensemble, member_loads
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
+from runbook.services.zookeeper.questions import divergence, member_loads, zookeeper_ensemble
 from runbook.services.zookeeper.report import complaints as complaints_in
 from runbook.services.zookeeper.rules import configuration, data, process
 from runbook.views.findings import Finding, Severity
@@ -139,7 +139,7 @@ class Member:
         """Return the cluster of this member; `others` is the state of the other two."""
         hosts = dict.fromkeys(QUORUM, others or self.report) | {"node3": report}
         running = [name for name, host in hosts.items() if isinstance(host, ModelHost) and 7 in host.processes]
-        return ModelCluster(self.site, hosts, {ensemble: reported(modes, running), member_loads: {}})
+        return ModelCluster(self.site, hosts, {zookeeper_ensemble: reported(modes, running), member_loads: {}})
 
     def findings(self, report: ModelHost, *serving: str, others: ModelHost | None = None) -> list[Finding]:
         """Return the roots and risks of this member. That it is stopped or was killed counts only if that is all."""
@@ -720,9 +720,9 @@ def guarded(member: Member, monkeypatch: pytest.MonkeyPatch) -> Callable[[ModelH
     def findings(host: ModelHost) -> dict[str, Finding]:
         modes = {"node1": "leader", "node2": "follower"}
         with member.cluster(host.unit("zookeeper"), modes) as cluster:
-            cluster.patience, cluster.derived = None, {refused_start.__wrapped__}
+            cluster.patience, cluster.derived = None, {refused_start}
             on_models(monkeypatch, cluster.models.get)
-            monkeypatch.setattr(Ensemble, "ask", lambda _: reported(modes))
+            monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: reported(modes))
             return {item.id: item for item in find_causes(cluster, [Area.ZOOKEEPER], ["node3"])}
 
     return findings
@@ -758,9 +758,9 @@ def test_no_apply_is_offered_that_the_guard_refuses(
     asked = Ensemble((*others, replace(third, stats=replace(third.stats, znodes=znodes))))
     host = member.with_cfg(f"dataDir={member.data}\nclientPort=2181\n", runs="7", pidfile="7")
     with member.cluster(host, serving) as cluster:
-        cluster.patience, cluster.derived = None, {refused_apply.__wrapped__}
+        cluster.patience, cluster.derived = None, {refused_apply}
         on_models(monkeypatch, cluster.models.get)
-        monkeypatch.setattr(Ensemble, "ask", lambda *_: asked)
+        monkeypatch.setattr(zookeeper_ensemble, "ask", lambda *_: asked)
         findings = [item for item in find_causes(cluster, [Area.ZOOKEEPER], ["node3"]) if "chapter 1" in item.hint]
     assert findings
     for finding in findings:
@@ -770,7 +770,7 @@ def test_no_apply_is_offered_that_the_guard_refuses(
 def test_diverged_members_are_a_cause(member: Member) -> None:
     modes = {"node1": "leader", "node2": "follower", "node3": "follower"}
     cluster = member.cluster(member.running(), modes, member.running())
-    cluster.given[divergence.__wrapped__] = "/mesos differ between members"
+    cluster.given[divergence] = "/mesos differ between members"
     diagnosis = find_causes(cluster, [Area.ZOOKEEPER], ["node3"])
     (finding,) = diagnosis
     assert (finding.id, finding.subject, diagnosis.has_cause) == ("zookeeper.out-of-sync", "", True)

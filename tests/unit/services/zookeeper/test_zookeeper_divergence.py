@@ -11,12 +11,14 @@ from types import SimpleNamespace
 import pytest
 from kazoo.protocol.states import ZnodeStat
 
-from runbook.cluster.causes import ClusterReading
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import NotReady
 from runbook.overview.parts import PartStatus, ask_zookeeper
-from runbook.services.zookeeper import checks
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, read_alike
+from runbook.services.zookeeper import questions
+from runbook.services.zookeeper.checks import read_alike
 from runbook.services.zookeeper.client import ServerStats
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from runbook.views.findings import Severity
 
@@ -31,7 +33,7 @@ Plant = Callable[..., None]
 @pytest.fixture
 def third_has(monkeypatch: pytest.MonkeyPatch) -> Plant:
     """Give node3 other statistics, or for its first reads of /mesos these stats. The clients cannot write."""
-    monkeypatch.setattr(checks, "_SETTLING", 0.1)
+    monkeypatch.setattr(questions, "_SETTLING", 0.1)
 
     def plant(mesos: Sequence[ZnodeStat | None] = (), **stats: object) -> None:
         leader = EnsembleMember("node1", replace(STATS, mode="leader"), followers=2, synced=2)
@@ -44,14 +46,14 @@ def third_has(monkeypatch: pytest.MonkeyPatch) -> Plant:
 
             return nullcontext(SimpleNamespace(sync=lambda _: None, exists=exists))
 
-        monkeypatch.setattr(Ensemble, "ask", lambda _: Ensemble(members))
-        monkeypatch.setattr(checks, "session", session)
+        monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: Ensemble(members))
+        monkeypatch.setattr(questions, "session", session)
 
     return plant
 
 
 def row() -> PartStatus:
-    (status,) = ask_zookeeper(ClusterReading(SITE))
+    (status,) = ask_zookeeper(ExaminedCluster(SITE))
     return status
 
 
@@ -80,5 +82,5 @@ def test_the_row_names_a_comparison_that_failed(third_has: Plant, monkeypatch: p
         raise NotReady("no session")
 
     third_has()
-    monkeypatch.setattr(checks, "session", no_session)
+    monkeypatch.setattr(questions, "session", no_session)
     assert row().summary.endswith("their data could not be compared")

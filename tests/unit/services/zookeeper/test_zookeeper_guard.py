@@ -24,13 +24,14 @@ from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.processes import Process
 from runbook.hosts.presence import Presence
 from runbook.hosts.ssh.state_directory import state_path
-from runbook.services.zookeeper import checks as zookeeper_checks
+from runbook.services.zookeeper import questions
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import ServerStats, four_letter_word
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.guard import MemberGuard
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember, refuse_split
 from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import Site
@@ -62,13 +63,13 @@ def ensemble(*members: EnsembleMember) -> Ensemble:
 
 
 def test_only_a_refused_connection_is_absent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(zookeeper_checks, "four_letter_word", lambda *words: four_letter_word(*words, timeout=0.1))
+    monkeypatch.setattr(questions, "four_letter_word", lambda *words: four_letter_word(*words, timeout=0.1))
     host = site().hosts[0].model_copy(update={"address": "127.0.0.1"})
     with socket.socket() as port:
         port.bind(("127.0.0.1", 0))
-        assert EnsembleMember.ask(host, port.getsockname()[1]).presence is Presence.ABSENT
+        assert questions.ask_member(host, port.getsockname()[1]).presence is Presence.ABSENT
         port.listen()
-        assert EnsembleMember.ask(host, port.getsockname()[1]).presence is Presence.UNKNOWN
+        assert questions.ask_member(host, port.getsockname()[1]).presence is Presence.UNKNOWN
 
 
 @pytest.mark.parametrize(
@@ -252,7 +253,7 @@ def cluster(fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cl
 
 
 def answer(monkeypatch: pytest.MonkeyPatch, *members: EnsembleMember) -> None:
-    monkeypatch.setattr(Ensemble, "ask", lambda site: ensemble(*members))
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda site: ensemble(*members))
 
 
 def test_a_member_is_not_started_without_its_id_and_the_list(cluster: Cluster) -> None:

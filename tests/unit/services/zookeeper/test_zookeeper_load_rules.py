@@ -11,9 +11,9 @@ from runbook.hosts.facts import FactUnknown, Unknown
 from runbook.hosts.facts.files import FileTree
 from runbook.services.common.rules.starting import at_boot
 from runbook.services.marathon.instances.checks import StoredState
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
-from runbook.services.zookeeper.questions import MemberLoad, connections, ensemble, member_loads
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
+from runbook.services.zookeeper.questions import MemberLoad, connections, member_loads, zookeeper_ensemble
 from runbook.services.zookeeper.rules import load, quorum
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site import Site
@@ -33,7 +33,7 @@ def cluster(clients: int, sizes: Mapping[str, int], **limits: float) -> ModelClu
     members = (EnsembleMember("node1", STATS), EnsembleMember("node2", problem="it has no quorum"))
     stat = "".join(f" /10.0.0.9:{port}[1](queued=0,recved=1,sent=1)\n" for port in range(clients))
     answers = {
-        ensemble: Ensemble(members),
+        zookeeper_ensemble: Ensemble(members),
         member_loads: {"node1": MemberLoad(7, connections(stat))},
         load.stored_state: StoredState(sizes),
     }

@@ -12,10 +12,11 @@ from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
 from runbook.hosts.presence import Presence
 from runbook.services.zookeeper import guard
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.config import VotingRule, ZooCfg, myid_path, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data, waits_for_none
+from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.lost_data import DataFileNames
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split
 from tests.support.recorded.zookeeper import HADOOP, site
 from tests.unit.services.zookeeper.test_zookeeper_guard import FOLLOWER, REFUSING, SILENT, WAITING, ensemble, serving
@@ -78,7 +79,7 @@ def test_no_stop_counts_on_a_member_without_data(members: Ensemble, spared: list
 
 
 def test_no_stop_counts_on_a_member_whose_files_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Ensemble, "ask", lambda _: ensemble(serving("leader", 2), FOLLOWER, FOLLOWER))
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: ensemble(serving("leader", 2), FOLLOWER, FOLLOWER))
     members = ensemble_of(site(3), {"node3": RunningMember("", "", ZooCfg(""), problem="Input/output error")})
     assert [member.host for member in members.members if members.can_spare(member.host).holds] == ["node3"]
     assert "node3 (Input/output error)" in members.can_spare("node1").text
@@ -480,6 +481,6 @@ def test_only_the_start_of_a_member_that_has_served_awaits_no_election(
     pid: str, has_served: bool, waits: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = iter([ensemble(WAITING, WAITING, REFUSING), led(3, 2)])
-    monkeypatch.setattr(Ensemble, "ask", lambda _: next(answers))
+    monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: next(answers))
     members = ensemble_of(site(3), {"node3": RunningMember(pid, "", ZooCfg(""), has_served)}, starting="node3")
     assert bool(members.leaders) is waits

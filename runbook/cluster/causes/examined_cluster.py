@@ -1,0 +1,93 @@
+"""The reading of a diagnosis: a `Cluster` that also keeps the facts of hosts, and knows what gave no answer."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from runbook.cluster.causes.ailing_host import AilingHost
+from runbook.cluster.causes.areas import AREA
+from runbook.cluster.causes.baseline import Baseline
+from runbook.cluster.causes.deferring import read_or_defer
+from runbook.cluster.causes.gaps import Contacts, Obstacle, current_contacts, note, note_failure, noting
+from runbook.cluster.causes.thresholds import Thresholds
+from runbook.cluster.cluster import Cluster, KeptAnswer
+from runbook.hosts.facts import HostFacts
+from runbook.site import Role, Site
+
+if TYPE_CHECKING:
+    from runbook.engine.hosts import Hosts
+
+T = TypeVar("T")
+
+PATIENCE = 5.0
+"""Seconds for which a login, a program or a daemon is awaited while somebody waits for the cause of a trouble."""
+
+
+class ExaminedCluster(Cluster):
+    """A cluster that may be in trouble, as rules and `status` read it.
+
+    hosts: open connections to any selection of the site's hosts: rules ask the others too.
+    limits, baseline: the thresholds, and the numbers of an earlier check for measuring growth.
+    """
+
+    skips_silent = True
+
+    def __init__(
+        self,
+        site: Site,
+        hosts: Hosts | None = None,
+        *,
+        limits: Thresholds | None = None,
+        baseline: Baseline | None = None,
+        patience: float | None = PATIENCE,
+    ) -> None:
+        super().__init__(site, None if hosts is None else hosts.whole_site())
+        self.limits = limits or Thresholds()
+        self.baseline = baseline or Baseline()
+        self.patience = patience
+        self.time = time.time()
+        """When the reading began, in seconds since 1970."""
+        self._facts: dict[str, HostFacts] = {}
+
+    def host(self, name: str) -> HostFacts:
+        """Return the facts of the host with this name."""
+        with self._turn:
+            if name not in self._facts:
+                source = self.hosts.reading(name)
+                source.patience = self.patience
+                self._facts[name] = AilingHost(source)
+            return self._facts[name]
+
+    def note(self, role: Role, host: str, answer: object, *, is_hidden: bool = False) -> None:
+        note(AREA[role], host, answer, Obstacle.HIDDEN_PORT if is_hidden else None)
+
+    def _new_answer(self, call: Callable[[], T]) -> KeptAnswer[T]:
+        return _NotedAnswer(call)
+
+
+class _NotedAnswer(KeptAnswer[T]):
+    """An answer that rules wait for together (`deferring`), and that adds its requests to those of each (`gaps`)."""
+
+    def __init__(self, call: Callable[[], T]) -> None:
+        super().__init__(partial(self._call_noting, call))
+        self._contacts = Contacts()
+
+    def get(self) -> T:
+        if not self._is_known:
+            read_or_defer(self._read, ())
+        current_contacts().add(self._contacts)
+        return super().get()
+
+    def _read(self, _: Sequence[Any]) -> None:
+        self._call_once()
+
+    def _call_noting(self, call: Callable[[], T]) -> T:
+        with noting() as self._contacts:
+            try:
+                return call()
+            except Exception as error:
+                note_failure(error)
+                raise
