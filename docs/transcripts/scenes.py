@@ -13,7 +13,8 @@ import rehearsal
 from docs.example import ROOT
 from docs.transcripts.reader import Reader
 from rehearsal.waiting import next_second
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.cluster.cluster import Cluster
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.site import Site
@@ -265,7 +266,7 @@ def change_the_hosts(reader: Reader) -> None:
 @scene
 def replace_a_host(reader: Reader) -> None:
     """Leaves a cluster that the lab's own parameters do not describe, so it comes last."""
-    while MasterEnsemble.ask(Site.load(reader.site_file)).leader == "node3":  # its loss would cost ten minutes
+    while master_ensemble(Cluster(Site.load(reader.site_file))).leader == "node3":  # its loss would cost ten minutes
         reader.on("node3", "systemctl restart mesos-master")
         reader.wait_for_status()
     with rehearsal.up(4) as larger:

@@ -31,8 +31,7 @@ from runbook.services.common.machines import is_numeric, without_port
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.instances.checks import views_of
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.registry.usage import images_from
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import HostParameters, Site
@@ -236,7 +235,7 @@ def _find_signs_in_zookeeper(site: Site, lost: Mapping[str, str], *, observers: 
 
 def _find_signs_among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each lost master with a session in ZooKeeper, and if masters lead another election."""
-    masters = MasterEnsemble.ask(site)
+    masters = master_ensemble(Cluster(site))
     election = masters.election
     if elected := masters.elected_elsewhere:
         yield f"the master on {', '.join(elected)} leads an election that is not at mesos.zk_path"
@@ -246,7 +245,7 @@ def _find_signs_among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[s
 
 def _find_signs_among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each lost slave that is connected to the leading master. Raises ServiceError."""
-    registrations = Registrations.ask(site)
+    registrations = slave_registrations(Cluster(site))
     if registrations.problem is not None:
         raise registrations.problem
     assert registrations.cluster is not None

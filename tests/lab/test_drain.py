@@ -9,13 +9,14 @@ from pathlib import Path
 import pytest
 
 from rehearsal import Lab
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
 from runbook.operations.drain import chapter
 from runbook.operations.drain.surplus import SIZES
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Operate, changed, is_settled, sampled
@@ -52,12 +53,12 @@ def test_no_app_lacks_a_task_while_a_slave_is_drained(operate: Operate, site: Si
         gate["plan"] for gate in planned.having("gate_expected")
     ]
     assert sizes(marathon) == before
-    assert host not in Registrations.ask(site).slaves
+    assert host not in slave_registrations(Cluster(site)).slaves
     assert operate("drain_slaves", yes=False, hosts=host).outcome == "ok"
     assert operate("return_slaves", mode="verify", hosts=host).outcome == "drift"
 
     assert operate("return_slaves", hosts=host).outcome == "changed"
-    assert Registrations.ask(site).registered([host]).holds
+    assert slave_registrations(Cluster(site)).registered([host]).holds
     assert operate("return_slaves", hosts=host).outcome == "ok"
 
 
@@ -78,7 +79,7 @@ def test_stopped_slave_is_not_drained_while_its_tasks_run(
     host = busy_host(site, marathon)
     ask(lab.node(host), "systemctl stop mesos-slave")
     try:
-        wait_for(lambda: not Registrations.ask(site).registered([host]).holds)
+        wait_for(lambda: not slave_registrations(Cluster(site)).registered([host]).holds)
         with pytest.raises(CheckFailed, match="the host still runs"):
             operate("drain_slaves", hosts=host)
     finally:
@@ -126,5 +127,5 @@ def test_hosts_are_maintained_in_turn_until_the_command_fails(
         operate("drain_slaves", hosts="node1,node2,node3", command=command)
     maintained = (tmp_path / "maintained").read_text().splitlines()
     assert maintained == [f"{host.name} {host.address}" for host in site.hosts[:2]]
-    assert Registrations.ask(site).slaves.keys() == {"node1", "node3"}
+    assert slave_registrations(Cluster(site)).slaves.keys() == {"node1", "node3"}
     assert marathon.app(site.mysql.app)["tasksRunning"] == 1

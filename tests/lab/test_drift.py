@@ -7,13 +7,14 @@ from collections.abc import Iterator
 import pytest
 
 from rehearsal import Lab, Node
+from runbook.cluster.cluster import Cluster
 from runbook.engine.modes import Status
 from runbook.errors import GateRefused
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.questions import slave_registrations
 from runbook.services.mesos.slave.chapter import MesosSlaves
-from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Open, as_one_rollout, is_settled
@@ -71,7 +72,7 @@ def node(lab: Lab, ask: Ask, open_chapter: Open, site: Site) -> Iterator[Node]:
     node = lab.nodes[2]
     try:
         ask(node, CHANGE)
-        wait_for(lambda: Registrations.ask(site).registered([node.name]).holds)
+        wait_for(lambda: slave_registrations(Cluster(site)).registered([node.name]).holds)
         yield node
     finally:
         ask(node, REVERT)

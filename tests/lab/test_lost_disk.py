@@ -12,12 +12,13 @@ import pyrage
 import pytest
 
 from rehearsal import Lab, Node
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ServiceError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.bundle.reading import SoftwareBundle
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
 from runbook.site import Site
 from runbook.store import Identities, Store
 from tests.support.lab.asking import Ask, wait_for
@@ -32,7 +33,7 @@ REBUILT = "rpm -q --qf '%{BUILDHOST}\n' mesos docker-engine"
 
 def is_given_up(site: Site, node: Node) -> bool:
     """Return whether Mesos has removed the slave of a node, and its tasks run elsewhere."""
-    slaves = Registrations.ask(site)
+    slaves = slave_registrations(Cluster(site))
     if slaves.problem is not None or node.name in slaves.slaves:
         return False
     with suppress(ServiceError), Marathon.of(site) as marathon:

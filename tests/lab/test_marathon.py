@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from rehearsal import Lab
+from runbook.cluster.cluster import Cluster
 from runbook.engine.modes import Status
 from runbook.errors import ChapterFailed, GateRefused, NotFound
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances.checks import Instances
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site
@@ -88,9 +88,9 @@ def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
         places = [task["host"] for task in marathon.tasks()]
     candidates = (node for node in lab.nodes if node.name != data_host(site).name)
     node = max(candidates, key=lambda node: places.count(node.address))
-    if MasterEnsemble.ask(site).leader == node.name:
+    if master_ensemble(Cluster(site)).leader == node.name:
         ask(node, "systemctl restart mesos-master")  # a master that joins the election is the last to lead
-        wait_for(lambda: MasterEnsemble.ask(site).leader not in (None, node.name))
+        wait_for(lambda: master_ensemble(Cluster(site)).leader not in (None, node.name))
     others = [other for other in lab.nodes if other is not node]
     for other in others:
         ask(other, "systemctl stop marathon")
@@ -128,7 +128,11 @@ def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
         lab.start(node)
         open_chapter(ZooKeeper, "apply").start()  # the only service that does not start with its host
         # Nodes share the boot id, so the slave returns with its removed id and exits. systemd would wait for 20 s.
-        wait_for(lambda: not ask(node, RESTART_IF_EXITED) and Registrations.ask(site).registered([node.name]).holds)
+        wait_for(
+            lambda: (
+                not ask(node, RESTART_IF_EXITED) and slave_registrations(Cluster(site)).registered([node.name]).holds
+            )
+        )
         wait_for(lambda: is_settled(site))
     assert led.holds
     assert answers.holds

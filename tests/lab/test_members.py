@@ -20,7 +20,7 @@ from runbook.errors import CheckFailed, DriftFound, GateRefused, StepFailed
 from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
@@ -107,7 +107,7 @@ def test_marathon_instance_leaves_and_returns(operate: Operate, site: Site, lab:
 
 def test_master_leaves_and_returns(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:
     """A standby leaves. Three masters and two have the same quorum, so no other master restarts."""
-    leader, tasks = MasterEnsemble.ask(site).leader, task_ids(site)
+    leader, tasks = master_ensemble(Cluster(site)).leader, task_ids(site)
     standby = next(host for host in reversed(site.hosts) if host.name != leader)
     roles = {standby.name: {"roles": [role for role in standby.roles if role != "mesos_master"]}}
     two = changed(site.file, tmp_path, hosts=roles, mesos={"master": {"allow_even": True}})
@@ -118,13 +118,13 @@ def test_master_leaves_and_returns(operate: Operate, site: Site, lab: Lab, ask: 
     (gate,) = left.having("gate")
     assert [event["plan"] for event in plan.having("gate_expected")] == [gate["plan"]]
     assert "no master leads for 10 to 12 s" in gate["table"][0]["change"]
-    assert len(MasterEnsemble.ask(site).replicas) == 2
+    assert len(master_ensemble(Cluster(site)).replicas) == 2
     assert ask(node, f"systemctl is-active mesos-master; ls -d /etc/mesos-master/quorum {log} 2>&-; :") == "inactive"
 
     returned = operate("change_members", previous=str(two))
     assert returned.having("check", name="3 of node1, node2, node3 vote", holds=True)
     ask(node, f"rm -r {log}.*")
-    ensemble = MasterEnsemble.ask(site)
+    ensemble = master_ensemble(Cluster(site))
     assert (ensemble.complete().holds, ensemble.leader, task_ids(site)) == (True, leader, tasks)
 
 
@@ -144,7 +144,7 @@ def test_three_hosts_become_five_and_three_again(
 
     with sampled(lambda: stopped_members(site)) as stopped:
         change(operate, site.file, five, chapters=(1, 2, 3, 4, 5, 7))
-        assert {view.quorum for view in MasterEnsemble.ask(grown).answering.values()} == {3}
+        assert {view.quorum for view in master_ensemble(Cluster(grown)).answering.values()} == {3}
         change(operate, five, site.file)
     assert set(stopped) <= {(), ("node1",), ("node2",), ("node3",)}
     assert any(stopped)
@@ -169,7 +169,7 @@ def test_lost_host_is_replaced(operate: Operate, variant: Variant, site: Site, l
 def test_leaders_are_replaced_while_they_run(operate: Operate, variant: Variant, site: Site) -> None:
     leaders = {
         "zookeeper": zookeeper_ensemble(Cluster(site)).leaders[0].host,
-        "mesos_master": MasterEnsemble.ask(site).leader,
+        "mesos_master": master_ensemble(Cluster(site)).leader,
     }
     hosts: dict[str, dict[str, Any]] = {"node5": {"roles": list(leaders), "myid": 5}}
     for host in site.hosts:

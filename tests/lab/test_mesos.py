@@ -11,13 +11,13 @@ import pytest
 from rehearsal_support.framework import Framework, task
 
 from rehearsal import Lab, Node
+from runbook.cluster.cluster import Cluster
 from runbook.engine.modes import Status
 from runbook.errors import ApplyFailed, ChapterFailed, DriftFound
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.master.chapter import MesosMasters
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.mesos.slave.chapter import MesosSlaves
-from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import NOTEBOOKS, Journal, Open, at_once, changed, is_settled, recording
@@ -61,9 +61,11 @@ def test_log_lines_reach_their_file_after_a_rotation(lab: Lab, ask: Ask) -> None
 
 @pytest.mark.long(part="chapters")
 def test_a_dead_leader_is_replaced_and_restarted(open_chapter: Open, site: Site, lab: Lab, ask: Ask) -> None:
-    leader = str(MasterEnsemble.ask(site).leader)
+    leader = str(master_ensemble(Cluster(site)).leader)
     ask(lab.node(leader), "systemctl kill -s KILL mesos-master; systemctl stop mesos-master")
-    successor = wait_for(lambda: next((name for name in [MasterEnsemble.ask(site).leader] if name != leader), None))
+    successor = wait_for(
+        lambda: next((name for name in [master_ensemble(Cluster(site)).leader] if name != leader), None)
+    )
 
     chapter = open_chapter(MesosMasters, "verify")
     led = chapter.check_leader()
@@ -101,7 +103,7 @@ def test_a_master_that_does_not_start_stops_the_rollout_with_its_log(
     quorum, flag = "/etc/mesos-master/quorum", "/etc/mesos-master/zk_session_timeout"
     for node in lab.nodes:
         ask(node, f"touch -r {quorum} /run/then; touch {quorum}")  # so that all masters are to be restarted
-    first, *others = (lab.node(host.name) for host in MasterEnsemble.ask(site).order(site.hosts))
+    first, *others = (lab.node(host.name) for host in master_ensemble(Cluster(site)).order(site.hosts))
     pids = [ask(node, f"{PID} mesos-master") for node in others]
     allowed = {"master": {"allowed_flags": ["slave_ping_timeout", "zk_session_timeout"]}}
     ask(first, f"echo nonsense >{flag}")
@@ -154,7 +156,7 @@ def test_a_restarted_slave_keeps_its_tasks(
     ask(node, "touch /etc/mesos-slave/hostname")
     result = open_chapter(MesosSlaves, "apply").start()
     assert [(step.host, step.step) for step in result.having(Status.CHANGED)] == [(node.name, "service mesos-slave")]
-    assert Registrations.ask(site).slaves[node.name].id == slave_id
+    assert slave_registrations(Cluster(site)).slaves[node.name].id == slave_id
     assert ask(node, f"pgrep -xf '{LONG.removeprefix('exec ')}'") == process
 
 
@@ -197,7 +199,7 @@ def test_a_setting_that_costs_tasks_needs_an_approval(
         chapter.start()
         chapter.check_registration()
         framework.status("long", "TASK_LOST")
-        entry = Registrations.ask(site).slaves[node.name]
+        entry = slave_registrations(Cluster(site)).slaves[node.name]
         assert entry.attributes == {"rack": "r3"}
         assert entry.id != slave_id
         assert ask(node, executors(slave_id)) == ""

@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from rehearsal import Lab, Node
+from runbook.cluster.cluster import Cluster
 from runbook.errors import DriftFound
 from runbook.operations.cluster_check import ClusterCheck
 from runbook.operations.collect import CollectDiagnostics
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
 from runbook.site import Site
 from runbook.views.findings import Severity
 from tests.support.lab.asking import Ask, wait_for
@@ -41,7 +42,7 @@ def without_slave(lab: Lab, ask: Ask, site: Site) -> Iterator[Node]:
     ask(node, "systemctl stop mesos-slave")
     yield node
     ask(node, "systemctl start mesos-slave")
-    wait_for(lambda: Registrations.ask(site).registered([node.name]).holds)
+    wait_for(lambda: slave_registrations(Cluster(site)).registered([node.name]).holds)
 
 
 @pytest.fixture
@@ -59,7 +60,7 @@ def test_healthy_cluster_lacks_only_a_start_of_zookeeper_at_boot(open_chapter: O
 
 @pytest.mark.long(part="chapters")
 def test_stopped_slave_and_full_disk_are_drift(open_chapter: Open, without_slave: Node, site: Site) -> None:
-    wait_for(lambda: not Registrations.ask(site).registered([without_slave.name]).holds)
+    wait_for(lambda: not slave_registrations(Cluster(site)).registered([without_slave.name]).holds)
     found = causes(open_chapter, disk_percent=0)
     assert next(iter(found.items())) == ("the daemon is stopped", without_slave.name)
     assert "the disk is running out of space" in found

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from rehearsal import Lab
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
@@ -17,7 +18,7 @@ from runbook.overview import preflight
 from runbook.run.chapter import Chapter
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.master.chapter import MesosMasters
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.table import Component
@@ -100,7 +101,7 @@ def test_an_interrupted_upgrade_keeps_its_order_and_all_tasks(
         return [(step.host, step.step) for result in results for step in result.having(Status.CHANGED)]
 
     file, running = pinned(LATER), tasks(site)
-    leader = MasterEnsemble.ask(site).leader
+    leader = master_ensemble(Cluster(site)).leader
     standby = next(node for node in lab.nodes if node.name != leader)
     try:
         with pytest.raises(GateRefused, match="upgrade"):

@@ -9,7 +9,7 @@ ARITHMETIC = (
     "services/zookeeper/config.py is_quorum",
     "services/zookeeper/data_first.py _is_quorum",
     "services/zookeeper/running.py refuse_split _refuse_unread",
-    "services/mesos/master/checks.py is_one_step _check_restart _check_remaining_quorum can_stop _count_other_voters "
+    "services/mesos/ensemble.py is_one_step _check_restart _check_remaining_quorum can_stop _count_other_voters "
     "_check_start _check_master_count can_spare_silent",
     "operations/drain/quorums.py can_do_without",
     "operations/members/transition.py _find_unsafe_ensemble_changes _find_unsafe_master_changes",
@@ -23,7 +23,8 @@ AREAS = {
         "services/zookeeper/ensemble.py Ensemble presence -table -_build_outcome",
         "services/zookeeper/guard.py",
         "services/zookeeper/data_first.py",
-        "services/mesos/master/checks.py MasterEnsemble catching_up _may_be_copying -table -_tabulate_masters",
+        "services/mesos/ensemble.py MasterEnsemble -table -_tabulate_masters",
+        "services/mesos/master/checks.py catching_up find_voting _read_logged_vote _may_be_copying",
         "services/mesos/master/guards.py",
         "services/marathon/instances/checks.py can_spare is_back order",
         "operations/members/masters.py",

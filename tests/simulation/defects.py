@@ -23,7 +23,7 @@ from runbook.run.rollout.resuming.scope import Scope
 from runbook.services.common.daemon import writing, znodes
 from runbook.services.marathon.apps.deployments import AppStep
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.ensemble import Ensemble

@@ -22,8 +22,8 @@ from runbook.services.common.daemon import addresses, hiding
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.configuration import desired_master
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.zookeeper import config, running
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.questions import zookeeper_ensemble
@@ -70,10 +70,14 @@ def _observation(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def _observed_answer(ask: Callable[..., Any]) -> Callable[..., Any]:
     """Return the function of a question as an `_observation`. A diagnosis always asks: it notes who has answered."""
-    observe = _observation(lambda site, **options: ask(Cluster(site), **options))
-    return lambda cluster, **options: (
-        observe(cluster.site, **options) if type(cluster) is Cluster else ask(cluster, **options)
-    )
+    observe = _observation(lambda site, hosts, **options: ask(Cluster(site, hosts), **options))
+
+    def answer(cluster: Cluster, **options: Any) -> Any:
+        if type(cluster) is not Cluster or options.get("also"):
+            return ask(cluster, **options)
+        return observe(cluster.site, cluster.hosts if options.get("probes") else None, **options)
+
+    return answer
 
 
 def _copied(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -114,8 +118,10 @@ _METHODS = [
     (Site, "check_secrets", _remembered(Site.check_secrets, lambda site, chapters: (id(site), *chapters))),
     (config.ZooCfg, "parse", _remembered(config.ZooCfg.parse, lambda *arguments: repr(arguments))),
     (config.ServerLine, "parse", functools.cache(config.ServerLine.parse)),
-    *((kind, "ask", _observation(kind.ask)) for kind in (MasterEnsemble, Registrations)),
-    *((asked, "ask", _observed_answer(asked.ask)) for asked in (zookeeper_ensemble,)),
+    *(
+        (asked, "ask", _observed_answer(asked.ask))
+        for asked in (zookeeper_ensemble, master_ensemble, slave_registrations)
+    ),
     (Flags, "read", _remembered(Flags.read, _of_reading, size=50)),
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
     (shared_facts, "astuple", functools.cache(shared_facts.astuple)),

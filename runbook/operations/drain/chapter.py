@@ -9,6 +9,7 @@ from functools import partial
 from itertools import takewhile
 
 from runbook._util.wording import first, plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, Precondition, unmet
 from runbook.engine.gates.limit import part_of_a_change
 from runbook.engine.gates.request import GateRequest
@@ -36,7 +37,7 @@ from runbook.services.marathon.apps.next_start import require_images
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.mesos.client import Masters, masters_of
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
 from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMode, is_idle
 from runbook.site import HostParameters, Site
@@ -66,7 +67,7 @@ class SlaveOperation(Operation):
             if not plan.is_down:
                 self._move_tasks(site, host, plan)
             self.run_step(MaintenanceMode(host, "down", [move.task for move in plan.interrupted], hosts=hosts), masters)
-            self.wait_until(f"{host.name} runs no task", lambda: is_idle(site, masters, host, hosts), self._deadline)
+            self.wait_until(f"{host.name} runs no task", lambda: is_idle(masters, host, hosts), self._deadline)
         if self.mode is not Mode.APPLY:
             self._planned = (*self._list_planned_before(host), host.name)
         return plan
@@ -96,7 +97,7 @@ class SlaveOperation(Operation):
         self, site: Site, masters: Masters, host: HostParameters, apps: set[str], forecast: DrainForecast
     ) -> None:
         """Raise CheckFailed if another drain has left one of `apps` scaled up: this drain would keep that size."""
-        draining, entries = masters.leader().draining(), Registrations.ask(site).slaves
+        draining, entries = masters.leader().draining(), slave_registrations(Cluster(site)).slaves
         for other in site.having("mesos_slave"):
             if other.name in entries and other.name not in (host.name, *self._list_planned_before(host)):
                 is_draining = ip_of(other) in draining or entries[other.name].deactivated
@@ -179,10 +180,10 @@ class SlaveOperation(Operation):
         """
 
         def is_listed() -> CheckOutcome:
-            return Registrations.ask(self.site).registered([host.name], or_deactivated=True)
+            return slave_registrations(Cluster(self.site)).registered([host.name], or_deactivated=True)
 
         self.wait_until(f"{host.name} is registered", is_listed)
-        if Registrations.ask(self.site).is_deactivated(host.name):
+        if slave_registrations(Cluster(self.site)).is_deactivated(host.name):
             with masters_of(self.site) as masters, part_of_a_change():  # a plan cannot see a slave that is not listed
                 self.run_step(MaintenanceMode(host, "up"), masters)
 
@@ -237,7 +238,7 @@ def _check_accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
 
     One with a health check must have its first result: the next host must not be drained while a database recovers.
     """
-    registrations = Registrations.ask(site)
+    registrations = slave_registrations(Cluster(site))
     outcome = registrations.registered([host.name])
     if registrations.cluster is None or not outcome.holds or not site.having("marathon"):
         return outcome
@@ -375,7 +376,7 @@ class DrainSlaves(SlaveOperation):
         # A host whose command still runs looks well, but may reboot at any moment.
         refuse_running_commands(self.site, self.site.hosts)
         with command_lock(self.site, host) as lock, masters_of(self.site) as masters:
-            idle = partial(is_idle, self.site, masters, host, self.on([host]))
+            idle = partial(is_idle, masters, host, self.on([host]))
             preconditions = [
                 Precondition(f"{host.name} is still drained", idle),
                 self._build_dispensable_precondition(host),
@@ -425,4 +426,4 @@ class ReturnSlaves(SlaveOperation):
     @section("2", "State of the slaves")
     def slaves(self) -> Table:
         """Return all slaves with their resources and tasks."""
-        return Registrations.ask(self.site).table()
+        return slave_registrations(Cluster(self.site)).table()

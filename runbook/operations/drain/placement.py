@@ -11,6 +11,7 @@ from enum import StrEnum
 
 import pandas as pd
 
+from runbook.cluster.cluster import Cluster
 from runbook.services.common.host_data import Storage
 from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage, SlaveFit
 from runbook.services.marathon.apps.image_volumes import find_image_volumes
@@ -18,7 +19,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.tables import Task
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.site import Site
 
 
@@ -121,7 +123,7 @@ class DrainForecast:
     @classmethod
     def ask(cls, site: Site) -> DrainForecast:
         """Ask the leaders of Mesos and Marathon. Raises ServiceError."""
-        registrations = Registrations.ask(site)
+        registrations = slave_registrations(Cluster(site))
         if registrations.problem is not None:
             raise registrations.problem
         if not site.having("marathon"):

@@ -27,8 +27,7 @@ from runbook.services.marathon.definitions import minor_version
 from runbook.services.marathon.instances.checks import Instances
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import duration, flag_value
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -81,10 +80,10 @@ class ClusterSnapshot:
     @classmethod
     def ask(cls, site: Site) -> ClusterSnapshot:
         """Ask the running daemons, because their time-outs are not in the parameters. Raises ServiceError."""
-        registrations = Registrations.ask(site)
+        registrations = slave_registrations(Cluster(site))
         tick: float = max(site.values_in_use("zookeeper.tick_time")) / 1000
         zookeeper = next((member.host for member in zookeeper_ensemble(Cluster(site)).leaders), None)
-        master, marathon = MasterEnsemble.ask(site).leader, Instances.ask(site).leader
+        master, marathon = master_ensemble(Cluster(site)).leader, Instances.ask(site).leader
         if not (zookeeper and master and marathon and registrations.cluster):
             raise NoLeader("ZooKeeper, Mesos or Marathon has no leader", "run the operation cluster_check")
         flags = registrations.cluster.flags

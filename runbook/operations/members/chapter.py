@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 
+from runbook.cluster.cluster import Cluster
 from runbook.cluster.daemon import BY_HAND
 from runbook.engine.checks import CheckOutcome, CheckResult, Precondition
 from runbook.engine.gates.limit import part_of_a_change
@@ -39,8 +40,9 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import SLAVE, flag_source, replicated_log
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.chapter import MesosMasters
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.master.checks import find_voting
 from runbook.services.mesos.master.steps import QUORUM, quorum_consequence
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.workload import MesosWorkload
@@ -111,7 +113,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         change = self._transition
         joining, leaving = change.joining("mesos_master"), self._order_leaving_masters()
         if joining:
-            answering = MasterEnsemble.ask(self.site).answering
+            answering = master_ensemble(Cluster(self.site)).answering
             unstarted = self.on(host for host in joining if host.name not in answering)
             for host in unstarted:
                 steps.require_empty(self.on([host]), replicated_log(self.site.on(host).mesos.master.work_dir))
@@ -262,8 +264,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if len(alive) < 2:
             return leaving
         site = change.overlap("mesos_master")
-        ensemble = MasterEnsemble.ask(site)
-        ordered = masters.fencing_order(ensemble, alive, masters.find_voting(site, self.on(alive), ensemble))
+        ensemble = master_ensemble(Cluster(site))
+        ordered = masters.fencing_order(ensemble, alive, find_voting(site, self.on(alive), ensemble))
         return (*(host for host in leaving if host not in alive), *ordered)
 
     def _find_stranded_tasks(self) -> Findings:

@@ -1,29 +1,23 @@
-"""Count the masters whose replica of the registry's log votes.
-
-A master that starts with an empty log announces its replica in ZooKeeper at once, but counts towards the quorum only
-after it has copied the log from a quorum of the others. Mesos 0.28 shows this in its log only; later versions also have
-a metric. Sources: `src/log/recover.cpp` of 0.28.0; `src/log/metrics.cpp`.
-"""
+"""The checks and the order with which masters join and leave."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
-from runbook.hosts.facts import HostFacts
 from runbook.hosts.presence import Presence
-from runbook.services.common import logs
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.mesos.client import masters_of
-from runbook.services.mesos.flags import MASTER, directories
-from runbook.services.mesos.master.checks import REPLICA, MasterEnsemble
+from runbook.services.mesos.ensemble import MasterEnsemble
+from runbook.services.mesos.master.checks import find_voting
+from runbook.services.mesos.questions import master_ensemble
 from runbook.site import HostParameters, Site
 
 
 def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     """Check that a master of `site` leads, and that at least `needed` of those on `hosts` vote. Raises ServiceError."""
-    ensemble = MasterEnsemble.ask(site)
+    ensemble = master_ensemble(Cluster(site))
     if ensemble.leader is None:
         return CheckOutcome(False, "no master leads", ensemble.table().cells, "repair the masters first (chapter 2)")
     voting = find_voting(site, hosts, ensemble)
@@ -33,23 +27,6 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
         f"no longer in its mesos-master.INFO: {KEEP_QUORUM}"
     )
     return CheckOutcome(len(voting) >= needed, text, hint=hint)
-
-
-def find_voting(site: Site, hosts: Hosts, ensemble: MasterEnsemble) -> list[str]:
-    """Return the names of the masters on `hosts` that are known to vote. Raises ServiceError."""
-    online = hosts.only(*(name for name in ensemble.answering if ensemble.addresses[name] in ensemble.replicas))
-
-    def logs_its_vote(host: HostFacts) -> bool:
-        return bool(logs.logged_lines(host, directories(site, MASTER, "log_dir"), MASTER, [REPLICA["votes"]]))
-
-    votes = online.examine(logs_its_vote)
-    with masters_of(site) as masters:
-        return [
-            master.name
-            for master in masters.masters
-            if master.name in votes
-            if votes[master.name] is True or master.metrics().get("registrar/log/recovered")
-        ]
 
 
 def fencing_order(
@@ -75,6 +52,6 @@ def fencing_order(
 
 def has_left(site: Site, address: str) -> CheckOutcome:
     """Check that no master announces a log replica at `address` (`ip:port`). Raises ServiceError."""
-    present = address in MasterEnsemble.ask(site).replicas
+    present = address in master_ensemble(Cluster(site)).replicas
     text = f"ZooKeeper {'still lists a' if present else 'lists no'} log replica at {address}"
     return CheckOutcome(not present, text, hint="stop that master for good: an extra master can corrupt the log")

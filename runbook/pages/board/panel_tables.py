@@ -18,8 +18,8 @@ from runbook.services.marathon.apps.own_apps import undeclared
 from runbook.services.marathon.instances.checks import Instances
 from runbook.services.marathon.tables import list_apps
 from runbook.services.mesos.election import Election
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations, list_announced_addresses
+from runbook.services.mesos.ensemble import MasterEnsemble
+from runbook.services.mesos.registrations import Registrations, list_announced_addresses
 from runbook.services.registry.tables import REPOSITORIES, for_people
 from runbook.site import Site
 from runbook.views.tables import Table

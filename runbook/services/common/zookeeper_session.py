@@ -16,6 +16,8 @@ from runbook.hosts.ssh.routed_kazoo import KazooClient, connection_errors
 from runbook.secrets import Secret
 from runbook.site import Site
 
+SESSION_TIMEOUT = 10.0
+"""Seconds to wait for a session."""
 ANSWER_TIMEOUT = 3.0
 """Seconds to wait for one member; a healthy one answers within milliseconds."""
 
@@ -24,7 +26,7 @@ LOG.addHandler(logging.NullHandler())  # lost connections reach the caller as er
 
 
 @contextmanager
-def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = ()) -> Iterator[KazooClient]:
+def session(members: str, timeout: float = SESSION_TIMEOUT, *, digests: Iterable[Secret] = ()) -> Iterator[KazooClient]:
     """Open a session with one of `members` (`a:2181,b:2181`), and close it afterwards.
 
     `digests`: `user:password` of each identity that the session has.
@@ -68,7 +70,7 @@ def session(members: str, timeout: float = 10.0, *, digests: Iterable[Secret] = 
         client.close()
 
 
-def session_of(site: Site, timeout: float = 10.0) -> AbstractContextManager[KazooClient]:
+def session_of(site: Site, timeout: float = SESSION_TIMEOUT) -> AbstractContextManager[KazooClient]:
     """Open a session with the ensemble of a site, as Mesos and Marathon. Raises like `session`, and SecretError."""
     routes.use(site)
     return session(site.zookeeper_hosts, timeout, digests=digests_of(site))

@@ -13,6 +13,7 @@ from IPython.display import display
 
 from runbook._util.wording import first, plural
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.gates.request import GateRequest
 from runbook.engine.hosts import Hosts
@@ -41,7 +42,7 @@ from runbook.services.marathon.instances.checks import Instances, MarathonFramew
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table, list_apps, placed_tasks, tasks_table
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
 from runbook.site import app_chapters
 from runbook.views.cells import time_cell, to_cells
 from runbook.views.distribution import Distribution
@@ -489,7 +490,7 @@ class MarathonChapter(ChapterWithApps):
 
     def _probe_lost_hosts(self, silent: Sequence[str]) -> CheckOutcome:
         """Ask Mesos and Marathon, and check that no slave's host is lost. `silent`: the hosts without SSH."""
-        registrations = Registrations.ask(self.site)
+        registrations = slave_registrations(Cluster(self.site))
         if registrations.problem is not None:
             return CheckOutcome.of_error(registrations.problem)
         with Marathon.of(self.site) as marathon:

@@ -94,7 +94,7 @@ class MarathonDaemon(Daemon):
         def leader_last(host: str, _: Change) -> Sequence[Precondition]:
             return [Precondition(f"{host} does not lead older instances", lambda: self._check_upgrade_order(host))]
 
-        order = UpgradeOrder(self.site, self.role, self.hosts, leader_last)
+        order = UpgradeOrder(self.site, self.role, self.afresh, leader_last)
         return steps.install(self.site.on(member), order, needs_file=False)
 
     def _check_upgrade_order(self, host: str) -> CheckOutcome:
@@ -123,7 +123,7 @@ class MarathonDaemon(Daemon):
             installation.append(OwnUnit(flags.source))
         if upgrade or self.hosts.mode is Mode.PLAN:  # a plan foresees the files and the start of a pending package
             installation.append(self._build_package_step(host))
-        start = steps.start_steps(self.site, host, flags, self.hosts, awaits_mesos=host.name in awaiting)
+        start = steps.start_steps(self.site, host, flags, self.afresh, awaits_mesos=host.name in awaiting)
         return (*installation, *start)
 
     def site_with_reverted(self) -> Site:
@@ -147,7 +147,7 @@ class MarathonDaemon(Daemon):
 
     def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
         """Wrap `step` in the guards of Marathon's chapter, plus the check that the others can spare this host."""
-        judge = steps.service(self.site, host, self.hosts)
+        judge = steps.service(self.site, host, self.afresh)
 
         def guard(name: str, change: Change) -> Sequence[Precondition]:
             spared = Precondition(f"the cluster can do without {name}", partial(self.can_spare, host))
@@ -157,7 +157,7 @@ class MarathonDaemon(Daemon):
 
     def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
         """Wrap `step` in the guards of Marathon's package; it is refused if it differs from the parameters."""
-        declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.hosts)
+        declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.afresh)
         # A judge installs nothing, so it needs no file.
         judge = MarathonPackage(declared.package, declared.version, Path("none.rpm"), "0" * 64, order=order)
         return JudgedStep(step, judge, refusal=self._refuse_other_package(host, "marathon", name, version))

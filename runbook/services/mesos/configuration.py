@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from runbook.cluster.cluster import Afresh
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.hosts import Hosts
 from runbook.engine.step import Step
 from runbook.services.common.daemon.addresses import connection_file, ip_of
-from runbook.services.common.daemon.configured import connected, in_place
+from runbook.services.common.daemon.configured import in_place
 from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings, seen_from
 from runbook.services.common.daemon.flag_source import ZK_FILE, Edit
 from runbook.services.common.daemon.flags import Flags
@@ -108,16 +108,16 @@ HostSettings = Callable[[HostParameters, Flags], Sequence[Step]]
 
 
 def settings_in_place(
-    site: Site, hosts: Hosts | None, host: str, settings: HostSettings, change: Change, program: str
+    site: Site, afresh: Afresh, host: str, settings: HostSettings, change: Change, program: str
 ) -> CheckOutcome:
     """Read a host, and check that its daemon's files are as the steps from `settings` would write them.
 
     Files that earlier steps will write before `change` is made are left out. This is a precondition of a start.
     """
     sections = "sections 2.2.3 to 2.2.5" if program == MASTER else "section 3.2"
-    with connected(site, hosts) as reachable:
+    with afresh(site) as cluster:
         member = next(member for member in site.hosts if member.name == host)
-        flags = seen_from(site, member, Flags.ask(flag_source(program, site), reachable.only(host))[host])
+        flags = seen_from(site, member, Flags.ask(flag_source(program, site), cluster.hosts.only(host))[host])
         needed = [
             step for step in unless_refused(flags, lambda: settings(member, flags)) if not isinstance(step, Directory)
         ]
@@ -125,4 +125,4 @@ def settings_in_place(
             if isinstance(step, RefusedSettings):
                 return CheckOutcome(False, step.message, hint=step.hint, final=True)
         others = [step for step in needed if not step.touches <= pending_paths(change)]
-        return in_place(reachable, host, others, f"apply {sections} first")
+        return in_place(cluster.hosts, host, others, f"apply {sections} first")

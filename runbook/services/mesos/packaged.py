@@ -40,7 +40,7 @@ class MesosDaemon(Daemon):
         """Install the package. If it replaces another version while daemons run, each host restarts in its turn."""
         if upgrades_daemons(review_route(self.hosts.whole_site(), self.role), self.role):
             return self.start(upgrade=True)
-        order = UpgradeOrder(self.site, self.role, self.hosts)
+        order = UpgradeOrder(self.site, self.role, self.afresh)
         command = "rpm -Uvh" if self.site.saved_software else "yum install"
         name = f"{command} {self.site.mesos.package}"
         return self.hosts.apply(lambda host: install(self.site.on(host), order), name=name)
@@ -67,7 +67,7 @@ class MesosDaemon(Daemon):
 
     def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
         """Wrap `step` in the guards of the package of Mesos; it is refused if it differs from the parameters."""
-        steps = install(self.site.on(host), UpgradeOrder(self.site, self.role, self.hosts))
+        steps = install(self.site.on(host), UpgradeOrder(self.site, self.role, self.afresh))
         judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
         return JudgedStep(step, judge, keep_setup(judge.name), self._refuse_other_package(host, "mesos", name, version))
 

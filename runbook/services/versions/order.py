@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check, unmet
 from runbook.engine.hosts import Hosts
@@ -135,12 +136,12 @@ def _fail_on_first_refusal(refusals: Iterator[tuple[str, Refusal]], otherwise: s
 class UpgradeOrder:
     """The place of a role in the order of an upgrade, and a guard for its daemon.
 
-    `hosts`: open connections to any hosts of the site. `then`: the guard with the other preconditions of the daemon.
+    `afresh`: makes the readings of its checks. `then`: the guard with the other preconditions of the daemon.
     """
 
     site: Site
     role: Role
-    hosts: Hosts | None = None
+    afresh: Afresh = Cluster
     then: Guard | None = None
 
     def before_package(self, host: str) -> Precondition:
@@ -176,13 +177,11 @@ class UpgradeOrder:
     def _read_inventory(self, *roles: Role, also: str = "") -> Inventory:
         """Read over SSH the versions on the hosts with one of these `roles`, and on the host `also`."""
         members = tuple(host for host in self.site.hosts if host.name == also or set(roles) & set(host.roles))
-        if self.hosts is None:
-            with Hosts.of(self.site) as hosts:
-                return Inventory.ask(replace(hosts, members=members))
-        # An operation may connect to another description of the site, with fewer hosts.
-        known = {host.name for host in self.hosts.site.hosts}
-        members = tuple(host for host in members if host.name in known)
-        return Inventory.ask(replace(self.hosts, site=self.site, members=members))
+        with self.afresh(self.site) as cluster:
+            # An operation may connect to another description of the site, with fewer hosts.
+            known = {host.name for host in cluster.hosts.site.hosts}
+            members = tuple(host for host in members if host.name in known)
+            return Inventory.ask(replace(cluster.hosts, site=self.site, members=members))
 
     def _check_replacement(self) -> CheckOutcome:
         """Check that the package may be replaced now: the hop is allowed, and no other host must go first."""

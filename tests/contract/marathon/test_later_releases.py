@@ -20,7 +20,7 @@ from runbook.services.marathon.instances.checks import members_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.flags import flag_value
 from runbook.services.mesos.log_lines import ELECTION
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.slave.maintenance import MachineMode, MachineState, MaintenanceMode
 from runbook.site import Site
 

@@ -19,6 +19,7 @@ import pytest
 import yaml
 
 from runbook._util.concurrency import poll
+from runbook.cluster.cluster import Cluster
 from runbook.engine.gates.consent import Consent
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
 from runbook.run.chapter import Chapter
@@ -26,8 +27,7 @@ from runbook.run.rollout.approvals.plan_limit import limit_of
 from runbook.run.rollout.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances.checks import Instances, MarathonFramework
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.site import GATES, Site
 from runbook.steps import services
 from tests.support.paths import CHECKOUT
@@ -241,8 +241,8 @@ def is_settled(site: Site) -> bool:
             )
         return (
             deployed
-            and MasterEnsemble.ask(site).complete().holds
-            and Registrations.ask(site).registered([host.name for host in site.hosts]).holds
+            and master_ensemble(Cluster(site)).complete().holds
+            and slave_registrations(Cluster(site)).registered([host.name for host in site.hosts]).holds
             and Instances.ask(site).complete().holds
             and MarathonFramework.ask(site).registered().holds
         )

@@ -21,8 +21,8 @@ from runbook.run.chapter import Chapter
 from runbook.run.live import panels
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import InstanceView
-from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.model import decode_state
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.registry.tables import for_people, repositories_table, survey
 from runbook.views.tables import Table
 from tests.support.doubles.marathon import site_of
@@ -62,7 +62,7 @@ def chapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     monkeypatch.setattr(chapters.MesosMasters, "examine_site", lambda self: None)
     monkeypatch.setattr(chapters.MesosMasters, "expected_reads", Chapter.expected_reads)
     monkeypatch.setattr(
-        MasterEnsemble, "ask", lambda site: Mock(table=lambda: Table(pd.DataFrame({"host": ["node1"]})))
+        master_ensemble, "ask", lambda site: Mock(table=lambda: Table(pd.DataFrame({"host": ["node1"]})))
     )
     Path("site.yml").write_text(SITE)
     opened = chapters.MesosMasters.open("site.yml")

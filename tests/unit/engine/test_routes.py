@@ -17,6 +17,7 @@ import pytest
 
 import runbook
 from runbook._util.concurrency import poll
+from runbook.cluster.cluster import Cluster
 from runbook.errors import EndpointUnreachable, ForwardingForbidden, TunnelFailed
 from runbook.hosts.presence import Presence, listening, presence_of
 from runbook.hosts.ssh import routes
@@ -30,7 +31,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.client import Account, MySqlServer
 from runbook.services.zookeeper import questions
 from runbook.services.zookeeper.client import four_letter_word
-from runbook.services.zookeeper.ensemble import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
 from tests.support.hosts.loopback import Fleet, running
 from tests.support.samples.certificates import Authority, write
@@ -138,7 +139,7 @@ def test_parameter_chooses_the_route(
     assert routes.route_note(NODE1) == (" (through SSH)" if tunnelled else "")
 
 
-@pytest.mark.parametrize("ask", [ClusterStatus.ask, Ensemble.ask])
+@pytest.mark.parametrize("ask", [ClusterStatus.ask, lambda site: zookeeper_ensemble(Cluster(site))])
 def test_site_brings_its_routes_along(
     fleet: Fleet, closed: int, direct: list[Any], ask: Callable[[Site], object]
 ) -> None:

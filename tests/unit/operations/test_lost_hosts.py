@@ -22,8 +22,9 @@ from runbook.operations.move_registry import MoveRegistry
 from runbook.services.common.daemon import addresses
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.ensemble import MasterEnsemble
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember
 from runbook.services.zookeeper.questions import zookeeper_ensemble
@@ -97,8 +98,8 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda name: names.get(name, [])))
     monkeypatch.setattr(routes, "_connect_directly", directly)
     monkeypatch.setattr(zookeeper_ensemble, "ask", lambda site: Ensemble(cluster.members))
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({}, cluster.election, {}, 2))
-    monkeypatch.setattr(Registrations, "ask", registrations)
+    monkeypatch.setattr(master_ensemble, "ask", lambda site: MasterEnsemble({}, cluster.election, {}, 2))
+    monkeypatch.setattr(slave_registrations, "ask", registrations)
     monkeypatch.setattr(
         Marathon, "views", lambda _: [InstanceView("node1", "198.51.100.1:8080", leader=cluster.marathon)]
     )
@@ -204,7 +205,7 @@ def test_observer_that_answers_does_not_account_for_a_voter(cluster: Cluster) ->
 
 def test_election_at_another_znode_confirms_no_loss(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     leader = MasterView("198.51.100.1:8150", "0.28.0", "198.51.100.1:8150", datetime.now(UTC), 2, True, None)
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({"node1": leader}, Election(), {}, 2))
+    monkeypatch.setattr(master_ensemble, "ask", lambda site: MasterEnsemble({"node1": leader}, Election(), {}, 2))
     assert "not at mesos.zk_path" in losses().do_not_run().text
 
 

@@ -22,9 +22,9 @@ from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.instances import checks, steps
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import SlaveDrain, SlaveRecord
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.slave import forecast
 from runbook.services.mesos.slave import steps as slave_steps
-from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.maintenance import MachineState
 from runbook.services.mesos.slave.packaging import SlavePackaging
 from runbook.services.mesos.slave.reset import EndLeftoverTasks

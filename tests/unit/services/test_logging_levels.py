@@ -21,7 +21,8 @@ from runbook.services.mesos.flags import MASTER, SLAVE, directories
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.master.checks import catching_up
-from runbook.services.mesos.slave.checks import Registrations, registration
+from runbook.services.mesos.questions import slave_registrations
+from runbook.services.mesos.slave.checks import registration
 from runbook.steps.services import started_at
 from tests.support.models.daemons import PIDS, install_marathon, install_mesos, start
 from tests.support.models.host import ModelHost, on_models
@@ -39,7 +40,7 @@ def quiet(unit: str, monkeypatch: pytest.MonkeyPatch) -> ModelHost:
 def test_the_leader_alone_confirms_a_registration(monkeypatch: pytest.MonkeyPatch) -> None:
     quiet(SLAVE, monkeypatch)
     leader = Mock(**{"registered.return_value": CheckOutcome(True, "registered")})
-    monkeypatch.setattr(Registrations, "ask", lambda _: leader)
+    monkeypatch.setattr(slave_registrations, "ask", lambda _: leader)
     outcome = registration(Hosts.of(SITE, mode=Mode.VERIFY))
     assert (outcome.holds, outcome.text) == (True, "registered; node1: not logged with logging_level WARNING")
 

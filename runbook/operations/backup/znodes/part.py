@@ -19,6 +19,7 @@ from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, No
 from kazoo.security import Permissions
 
 from runbook._util.wording import first, plural, size
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, Precondition, require, wait_for
 from runbook.engine.diff import before_after
 from runbook.engine.gates.request import GateRequest
@@ -53,9 +54,9 @@ from runbook.services.marathon.instances.restore_guard import (
     BlockStartForRestore,
     state_is_whole,
 )
-from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.questions import leader_state
 from runbook.site import HostParameters
 from runbook.store import Backup, BackupWriter
 
@@ -273,8 +274,7 @@ class MarathonZnodes(RestorablePart):
             message = f"backup {backup.id} has half of Marathon's state: it was made before a restore had finished"
             raise BackupError(message, "name an earlier backup with --backup")
         require_writable(parsed(backup.chunks(ENTRY)), digests_of(self.site))
-        with masters_of(self.site) as masters:
-            state = masters.cluster()
+        state = leader_state(Cluster(self.site))
         _require_framework(state, saved.framework, current.framework if current else None)
         names = host_names(self.site, state)
         hosts = {slave.id: names.get(slave.hostname, slave.hostname) for slave in state.slaves}

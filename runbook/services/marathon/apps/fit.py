@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
 
 
 def slaves_of(site: Site) -> ClusterCapacity:
     """Ask Mesos, and Marathon if its role matters, and return the slaves. Raises ServiceError if Mesos is silent."""
-    with masters_of(site) as masters:
-        capacity = ClusterCapacity(masters.cluster().slaves)
+    capacity = ClusterCapacity(leader_state(Cluster(site)).slaves)
     if not site.having("marathon"):
         return capacity
     with Marathon.of(site) as marathon:
@@ -28,8 +28,7 @@ def registered_hostname(site: Site, host: str) -> str:
     if not site.having("mesos_master"):
         return ""
     try:
-        with masters_of(site) as masters:
-            state = masters.cluster()
+        state = leader_state(Cluster(site))
     except ServiceError:
         return ""
     names = host_names(site, state)

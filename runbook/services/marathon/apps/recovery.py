@@ -42,7 +42,7 @@ from runbook.services.marathon.normal_form import app_id, docker_of
 from runbook.services.marathon.tables import Task, task_place
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.slave.tasks import latest_runs
 from runbook.site import Site
 from runbook.views.cells import time_cell

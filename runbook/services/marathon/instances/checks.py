@@ -22,6 +22,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.secrets import mask
@@ -41,8 +42,8 @@ from runbook.services.marathon.instances.log_causes import NEW_FRAMEWORK_ID
 from runbook.services.marathon.instances.steps import flag_source, place_of
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.election import address_of
-from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
@@ -410,7 +411,7 @@ def _can_rejoin(hosts: Hosts, host: HostParameters, instances: Instances) -> Che
     """Check that a new instance on `host` reaches ZooKeeper and the leading master, and the instances each other."""
     pairs = permutations(instances.answering, 2)
     routes = [(caller, called, hosts.site.on(called).marathon.api_port) for caller, called in pairs]
-    if master := MasterEnsemble.ask(hosts.site).leader:
+    if master := master_ensemble(Cluster(hosts.site)).leader:
         routes.append((host.name, master, hosts.site.on(master).mesos.master.port))
     return check_routes(hosts, routes, host.name)
 

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from runbook.cluster.cluster import Afresh, Cluster, reading_over
 from runbook.engine.change import Change
 from runbook.engine.checks import Precondition
 from runbook.engine.diff import Differences
@@ -140,7 +141,7 @@ def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]
 
 
 def start_steps(
-    site: Site, host: HostParameters, flags: Flags, hosts: Hosts | None = None, *, awaits_mesos: bool = False
+    site: Site, host: HostParameters, flags: Flags, afresh: Afresh = Cluster, *, awaits_mesos: bool = False
 ) -> tuple[Step, ...]:
     """Return the steps of 4.2: write the settings, report drift and correct permissions, then run the daemon.
 
@@ -151,7 +152,7 @@ def start_steps(
         if own_flags[name] is None:  # as found: the start script derives it
             ZnodeFlag(flags, name, url).require_same(changes=False)
     edits = edits_for({**own_flags, **flags.declared}, flags)
-    daemon = replace(service(site, host, hosts, edits), awaits_mesos=awaits_mesos)
+    daemon = replace(service(site, host, afresh, edits), awaits_mesos=awaits_mesos)
     return *written(site, edits, flags), *drift(site, flags), daemon
 
 
@@ -288,13 +289,11 @@ class MarathonService(ConfiguredDaemon):
         return reasons
 
 
-def service(
-    site: Site, host: HostParameters, hosts: Hosts | None = None, edits: Sequence[Edit] = ()
-) -> MarathonService:
+def service(site: Site, host: HostParameters, afresh: Afresh = Cluster, edits: Sequence[Edit] = ()) -> MarathonService:
     """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart.
 
     A start is refused unless its version fits the cluster and its state is whole, and a restart while a deployment
-    runs. `hosts`: open connections, for these checks. `edits`: what earlier steps write.
+    runs. `afresh`: makes the readings of these checks. `edits`: what earlier steps write.
     """
 
     def conditions(_: str, change: Change) -> list[Precondition]:
@@ -304,7 +303,7 @@ def service(
     paths = [source.directory, *(source.home(name, None).path for name in sorted(source.own))]
     return MarathonService(
         PROGRAM,
-        guard=UpgradeOrder(site, "marathon", hosts, conditions),
+        guard=UpgradeOrder(site, "marathon", afresh, conditions),
         has_guards=True,
         restart_if_newer=tuple(filter(None, dict.fromkeys([*paths, *(edit.path for edit in edits)]))),
         own_drop_ins=(source.drop_in,),
@@ -336,7 +335,7 @@ def restart_stalled(hosts: Hosts) -> ApplyResult | None:
     """
 
     def restart(host: HostParameters) -> list[Step]:
-        return [replace(service(hosts.site, host, hosts), only_if_stalled=True)]
+        return [replace(service(hosts.site, host, reading_over(hosts)), only_if_stalled=True)]
 
     stalled = stalls.stalled_hosts(hosts)
     return hosts.only(*stalled).apply(restart, name="restart stalled instances") if stalled else None

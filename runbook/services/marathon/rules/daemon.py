@@ -38,7 +38,7 @@ class MarathonOnHost(HostDaemon):
         return tuple(filter(None, [self.site.marathon.api_port, self.site.marathon.libprocess_port]))
 
     def guard(self) -> Guard | None:
-        return steps.service(self.site, self.site.host(self.host.name), self.cluster.hosts).guard
+        return steps.service(self.site, self.site.host(self.host.name), self.cluster.afresh).guard
 
 
 RULES = rules_of(MarathonOnHost)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pandas as pd
 
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.results import ApplyResult
 from runbook.run.chapter import section
@@ -15,8 +16,9 @@ from runbook.services.common.systems import with_systemd
 from runbook.services.mesos.chapter import MesosChapter
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.log_lines import ELECTION
-from runbook.services.mesos.master.checks import MasterEnsemble, masters_complete
+from runbook.services.mesos.master.checks import masters_complete
 from runbook.services.mesos.master.daemon import MasterDaemon
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table
 from runbook.services.syslog import steps as syslog
@@ -165,7 +167,9 @@ class MesosMasters(MesosChapter):
     @section("2.3", "One master leads")
     def check_leader(self) -> CheckResult:
         """Check that ZooKeeper and all masters that answer name the same leader, and that the leader works."""
-        return self.check("one master leads and works", lambda: MasterEnsemble.ask(self.site).led(), deadline=150.0)
+        return self.check(
+            "one master leads and works", lambda: master_ensemble(Cluster(self.site)).led(), deadline=150.0
+        )
 
     @section("2.3 masters", "Every master answers")
     def check_masters(self) -> CheckResult:
@@ -177,7 +181,7 @@ class MesosMasters(MesosChapter):
     @section("2.3 state", "State of the masters")
     def show_masters(self) -> Table:
         """Return a table of all masters: role, address, version, election, uptime and log replica."""
-        return self._live("masters", if_available(self.mode, lambda: MasterEnsemble.ask(self.site).table()))
+        return self._live("masters", if_available(self.mode, lambda: master_ensemble(Cluster(self.site)).table()))
 
     @section("2.3 resources", "Resources of the cluster")
     def show_resources(self) -> Table:

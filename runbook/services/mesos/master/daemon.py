@@ -9,6 +9,7 @@ from functools import partial
 from IPython.display import display
 
 from runbook._util.concurrency import poll
+from runbook.cluster.cluster import Cluster
 from runbook.cluster.daemon import Comparison
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
@@ -23,8 +24,9 @@ from runbook.services.common.sections import unavailable
 from runbook.services.mesos.configuration import HostSettings, desired_master
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.master import guards, steps
-from runbook.services.mesos.master.checks import MasterEnsemble, no_master_ran
+from runbook.services.mesos.master.checks import no_master_ran
 from runbook.services.mesos.packaged import MesosDaemon, without_roles
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.steps import install
 from runbook.services.versions.order import UpgradeOrder
 from runbook.site import HostParameters
@@ -82,7 +84,7 @@ class MasterDaemon(MesosDaemon):
         mode = self.hosts.mode
         try:
             ensemble = poll(
-                lambda: MasterEnsemble.ask(self.site, self.hosts),
+                lambda: master_ensemble(self.afresh(self.site), probes=True),
                 until=lambda ensemble: not ensemble.may_be_electing,
                 seconds=FAILOVER if mode is Mode.APPLY else 0.0,
             )
@@ -99,34 +101,34 @@ class MasterDaemon(MesosDaemon):
         if upgrade:
             installation.append(OwnUnit(flags.source))
         if includes_setup:
-            can_spare = guards.MasterGuard(site, lambda *_: (), self.hosts, leaderless)  # the settings follow later
-            installation += install(site, UpgradeOrder(site, self.role, self.hosts, can_spare))
+            can_spare = guards.MasterGuard(site, lambda *_: (), self.afresh, leaderless)  # the settings follow later
+            installation += install(site, UpgradeOrder(site, self.role, self.afresh, can_spare))
         start = steps.master_start(
-            site, host, flags, hosts=self.hosts, leaderless=leaderless, configures=includes_setup
+            site, host, flags, afresh=self.afresh, leaderless=leaderless, configures=includes_setup
         )
         return (*installation, *start)
 
     def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
         """Wrap `step` in the guards of a master's start or, if it is not to run, of its permanent stop."""
         if step.running:
-            return JudgedStep(step, steps.master_service(self.site, hosts=self.hosts, host=host))
+            return JudgedStep(step, steps.master_service(self.site, afresh=self.afresh, host=host))
         return JudgedStep(step, self._pick_service(steps.without_master(without_roles(host), self.site)))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        return MasterEnsemble.ask(self.site, self.hosts).order(hosts)
+        return master_ensemble(self.afresh(self.site), probes=True).order(hosts)
 
     def never_ran(self) -> bool:
         return no_master_ran(self.hosts)
 
     def can_spare(self, host: HostParameters) -> CheckOutcome:
-        return guards.with_votes(self.site, MasterEnsemble.ask(self.site), self.hosts).can_spare(host.name)
+        return guards.with_votes(self.site, master_ensemble(Cluster(self.site)), self.afresh).can_spare(host.name)
 
     def can_rejoin(self, host: HostParameters) -> CheckOutcome:
-        return guards.can_rejoin(self.site, host.name, self.hosts)
+        return guards.can_rejoin(self.site, host.name, self.afresh)
 
     def works(self, host: HostParameters) -> CheckOutcome:
         """Check that the master of a host has its log replica online."""
-        return MasterEnsemble.ask(self.site).is_back(host.name)
+        return master_ensemble(Cluster(self.site)).is_back(host.name)
 
     def is_complete(self) -> CheckOutcome:
-        return MasterEnsemble.ask(self.site).complete()
+        return master_ensemble(Cluster(self.site)).complete()

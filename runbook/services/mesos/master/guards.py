@@ -7,48 +7,49 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
-from runbook.engine.hosts import Hosts
 from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.presence import Presence
-from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.links import check_routes
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.configuration import HostSettings, settings_in_place
+from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.flags import MASTER
-from runbook.services.mesos.master.checks import MasterEnsemble, catching_up
+from runbook.services.mesos.master.checks import catching_up
+from runbook.services.mesos.questions import master_ensemble
 from runbook.site import Site
 from runbook.site.as_found import found_flags
 from runbook.steps.services import interrupts, starts
 
 
-def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None) -> MasterEnsemble:
+def with_votes(site: Site, ensemble: MasterEnsemble, afresh: Afresh = Cluster) -> MasterEnsemble:
     """Return `ensemble` with `catching_up` set from the standbys' logs. Needed before a running master is stopped.
 
     The working leader is not asked: it has recovered the registry from its own replica.
     """
-    with connected(site, hosts) as reachable:
-        standbys = reachable.only(*(ensemble.answering.keys() - {ensemble.leader}))
+    with afresh(site) as cluster:
+        standbys = cluster.hosts.only(*(ensemble.answering.keys() - {ensemble.leader}))
         return replace(ensemble, catching_up=catching_up(site, standbys))
 
 
-def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcome:
+def can_rejoin(site: Site, host: str, afresh: Afresh = Cluster) -> CheckOutcome:
     """Check that a new master on `host` reaches ZooKeeper, and the masters each other. Pass if `host` has none now.
 
     If it leads, Marathon's hosts must also reach each master that may follow it.
     """
-    with connected(site, hosts) as reachable:
-        ensemble = MasterEnsemble.ask(site, reachable)
+    with afresh(site) as cluster:
+        ensemble = master_ensemble(cluster, probes=True)
         if host not in ensemble.answering:
             return CheckOutcome(True, f"{host} has no connection to lose")
         ports = {master: site.on(master).mesos.master.port for master in ensemble.answering}
         routes = [(caller, master, ports[master]) for caller, master in permutations(ports, 2)]
         schedulers = site.having("marathon") if host == ensemble.leader else ()
         of_schedulers = [(caller.name, master, ports[master]) for caller in schedulers for master in ports]
-        return check_routes(reachable, routes, host, if_up=of_schedulers)
+        return check_routes(cluster.hosts, routes, host, if_up=of_schedulers)
 
 
 @dataclass(frozen=True)
@@ -57,7 +58,7 @@ class MasterGuard:
 
     site: Site
     settings: HostSettings
-    hosts: Hosts | None = None
+    afresh: Afresh = Cluster
     leaderless: bool = False
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
@@ -77,7 +78,7 @@ class MasterGuard:
     def _check_restart(self, host: str) -> CheckOutcome:
         """Check that the cluster can spare the master on `host`, and that its new process gets its connections."""
         spared = self._check_can_spare(host)
-        if spared.holds and not (rejoins := can_rejoin(self.site, host, self.hosts)).holds:
+        if spared.holds and not (rejoins := can_rejoin(self.site, host, self.afresh)).holds:
             return rejoins
         return spared
 
@@ -90,22 +91,22 @@ class MasterGuard:
             text = f"as_found keeps its quorum at {quorum}, but the site's masters need a quorum of {self.site.quorum}"
             hint = "add the missing masters to `hosts`, or remove mesos_master.quorum from as_found"
             return CheckOutcome(False, text, hint=hint, final=True)
-        return settings_in_place(self.site, self.hosts, host, self.settings, change, MASTER)
+        return settings_in_place(self.site, self.afresh, host, self.settings, change, MASTER)
 
     def _check_rollback(self, host: str) -> CheckOutcome:
         """Check that a failed master may restart for a rollback. If it hangs, the others must keep the quorum."""
-        with connected(self.site, self.hosts) as hosts:
-            ensemble = MasterEnsemble.ask(self.site, hosts)
+        with self.afresh(self.site) as cluster:
+            ensemble = master_ensemble(cluster, probes=True)
             if ensemble.presence(host) is not Presence.UNKNOWN:
                 return self._check_can_spare(host)
-            return with_votes(self.site, ensemble, hosts).can_spare_silent(host)
+            return with_votes(self.site, ensemble, cluster.afresh).can_spare_silent(host)
 
     def _check_can_spare(self, host: str) -> CheckOutcome:
         """Ask the masters and ZooKeeper, and check that the master on `host` may be started or restarted."""
-        with connected(self.site, self.hosts) as hosts:
-            ensemble = MasterEnsemble.ask(self.site, hosts)
+        with self.afresh(self.site) as cluster:
+            ensemble = master_ensemble(cluster, probes=True)
             if host in ensemble.answering:
-                ensemble = with_votes(self.site, ensemble, hosts)
+                ensemble = with_votes(self.site, ensemble, cluster.afresh)
             return ensemble.can_spare(host, leaderless=self.leaderless)
 
 
@@ -123,7 +124,7 @@ def _check_stop(site: Site | None, host: str) -> CheckOutcome:
     """Ask the masters and ZooKeeper, and check that the others keep their quorum if that on `host` stops for good."""
     if site is None:
         return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
-    ensemble = MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host])
+    ensemble = master_ensemble(Cluster(site), also=host)
     return with_votes(site, ensemble).can_stop(host)
 
 

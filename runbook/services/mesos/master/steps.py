@@ -10,8 +10,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
-from runbook.engine.hosts import Hosts
 from runbook.engine.step import Step
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
@@ -23,8 +23,8 @@ from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemo
 from runbook.services.common.daemon.writing import edits_for
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.configuration import daemon, desired_master, written
+from runbook.services.mesos.ensemble import has_replica, is_one_step
 from runbook.services.mesos.flags import MASTER
-from runbook.services.mesos.master.checks import has_replica, is_one_step
 from runbook.services.mesos.master.guards import MasterGuard, before_stop_of_master, require_quorum_of_read_only
 from runbook.services.mesos.steps import drift, stopped, without_slave
 from runbook.services.versions.order import UpgradeOrder
@@ -215,7 +215,7 @@ def master_start(
     host: HostParameters,
     flags: Flags,
     *,
-    hosts: Hosts | None = None,
+    afresh: Afresh = Cluster,
     leaderless: bool = False,
     configures: bool = False,
 ) -> tuple[Step, ...]:
@@ -230,7 +230,7 @@ def master_start(
         *_build_file_steps(site, edits, flags, with_url=configures),
         *drift(site, flags),
         AllowUnitStart(MASTER),
-        master_service(site, hosts=hosts, leaderless=leaderless, host=host, edits=edits),
+        master_service(site, afresh=afresh, leaderless=leaderless, host=host, edits=edits),
         *without_slave(host),
     )
 
@@ -240,7 +240,7 @@ def master_service(
     gate: str | None = None,
     consequence: str = "",
     *,
-    hosts: Hosts | None = None,
+    afresh: Afresh = Cluster,
     leaderless: bool = False,
     host: HostParameters | None = None,
     edits: Sequence[Edit] = (),
@@ -249,7 +249,7 @@ def master_service(
 
     The step refuses to start a master without its settings, and to start or restart one if that could cost the quorum
     or corrupt the log (`MasterGuard`). `gate`: the gate that a restart needs, if any. `consequence`: the text that the
-    gate shows. `hosts`: open connections to the masters, for these checks. `leaderless`: no master led before this
+    gate shows. `afresh`: makes the readings of these checks. `leaderless`: no master led before this
     change, so a missing leader does not prevent a restart. `host`: the master whose flags are declared (default: the
     first). `edits`: what earlier steps write.
     """
@@ -259,6 +259,6 @@ def master_service(
         site, MASTER, host, edits, partial(MasterService, quorum=site.quorum, work_dir=site.mesos.master.work_dir)
     )
     guard = UpgradeOrder(
-        site, "mesos_master", hosts, MasterGuard(site, partial(master_settings, site), hosts, leaderless)
+        site, "mesos_master", afresh, MasterGuard(site, partial(master_settings, site), afresh, leaderless)
     )
     return replace(step, gate=gate, consequence=consequence, guard=guard, has_guards=True)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import reading_over
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import guards_of, rules_of
+from runbook.services.mesos.ensemble import has_replica
 from runbook.services.mesos.flags import MASTER, directories
-from runbook.services.mesos.master.checks import has_replica
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.questions import is_down
 from runbook.services.mesos.slave.steps import slave_service
@@ -29,7 +30,7 @@ class MasterOnHost(HostDaemon):
     def guard(self) -> Guard | None:
         # `leaderless` counts only while no master leads, and then a chapter that began now would set it too.
         host = self.site.host(self.host.name)
-        return master_service(self.cluster.site, hosts=self.cluster.hosts, leaderless=True, host=host).guard
+        return master_service(self.cluster.site, afresh=self.cluster.afresh, leaderless=True, host=host).guard
 
     def require_former_state(self) -> None:
         """Raise StepFailed if the master's work_dir has no log replica, so that a start would not restore it."""
@@ -66,7 +67,7 @@ class SlaveOnHost(HostDaemon):
 
     def guard(self) -> Guard | None:
         hosts = self.cluster.hosts.verifying(self.cluster.host)  # the forecast asks Docker, which may be known to hang
-        return slave_service(self.site, self.site.host(self.host.name), hosts=hosts).guard
+        return slave_service(self.site, self.site.host(self.host.name), afresh=reading_over(hosts)).guard
 
     def require_former_state(self) -> None:
         if is_down(self.cluster, self.host.name):

@@ -16,6 +16,7 @@ from functools import partial
 
 from runbook._util.interactive import is_batch
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckResult
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import Step
@@ -30,8 +31,8 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.log_lines import REGISTRATION
+from runbook.services.mesos.questions import slave_registrations
 from runbook.services.mesos.slave import checks, effect, forecast, offers
-from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.daemon import SlaveDaemon
 from runbook.services.mesos.slave.reset import EndLeftoverTasks
 from runbook.services.mesos.tables import slaves_table
@@ -137,7 +138,7 @@ class MesosSlaves(MesosChapter):
     @section("3.4", "State of the slaves")
     def show_slaves(self) -> Table:
         """Return the slaves with their total, used and free resources, as the web UI of the leader shows them."""
-        registrations = Registrations.ask(self.site)
+        registrations = slave_registrations(Cluster(self.site))
         table = registrations.table()
         if registrations.problem is not None:
             table = replace(table, caption=record_unavailable(self.mode, registrations.problem))

@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.cluster.daemon import Comparison
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
@@ -44,7 +45,8 @@ from runbook.services.mesos.flags import (
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.packaged import MesosDaemon, without_roles
-from runbook.services.mesos.slave.checks import Registrations, registration
+from runbook.services.mesos.questions import slave_registrations
+from runbook.services.mesos.slave.checks import registration
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import ENDED_TASKS, forecasts
 from runbook.services.mesos.slave.steps import start_steps
@@ -132,7 +134,7 @@ class SlaveDaemon(MesosDaemon):
         The leader removes a slave, and with it its tasks, after a number of pings without an answer. The rest of that
         time is left for the rollback. A healthy slave may need 15 s, however short the leader's timeout is.
         """
-        cluster = Registrations.ask(self.site).cluster
+        cluster = slave_registrations(Cluster(self.site)).cluster
         flags = {"slave_ping_timeout": "15secs", "max_slave_ping_timeouts": "5"}
         if cluster is not None:
             flags |= {name.replace("agent", "slave"): value for name, value in cluster.flags.items()}
@@ -140,7 +142,7 @@ class SlaveDaemon(MesosDaemon):
         return max(0.4 * removal, 15.0)
 
     def is_complete(self) -> CheckOutcome:
-        return Registrations.ask(self.site).registered([host.name for host in self.site.having(self.role)])
+        return slave_registrations(Cluster(self.site)).registered([host.name for host in self.site.having(self.role)])
 
     def _list_start_steps(
         self, host: HostParameters, upgrade: bool = False, refusal: StepFailed | None = None
@@ -153,7 +155,7 @@ class SlaveDaemon(MesosDaemon):
             host,
             forecast,
             self.hosts.mode,
-            hosts=self.hosts,
+            afresh=self.afresh,
             observe=partial(self._record_restart, named_at_gate),
             destructive=self.destructive,
             upgrade=upgrade,
@@ -177,7 +179,7 @@ class SlaveDaemon(MesosDaemon):
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
         """Check that the leader lists the slaves of these hosts."""
-        return Registrations.ask(self.site).registered([host.name for host in hosts], or_deactivated=True)
+        return slave_registrations(Cluster(self.site)).registered([host.name for host in hosts], or_deactivated=True)
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         """Check that a slave is registered, and that its restart has ended no task without an approval.
@@ -209,7 +211,7 @@ class SlaveDaemon(MesosDaemon):
             return CheckOutcome(False, f"could not read the log of {program}: it does not exist yet")
         destroyed = DESTROYED.findall("\n".join(lines))
 
-        registrations = Registrations.ask(self.site)
+        registrations = slave_registrations(Cluster(self.site))
         if registrations.cluster is None or host.name not in registrations.slaves:
             return registrations.registered([host.name])
         ended = ended_tasks(before.live, registrations.cluster, destroyed)

@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from runbook._util.concurrency import poll, run_concurrently
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
@@ -38,7 +39,8 @@ from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.configuration import daemon, desired_slave
 from runbook.services.mesos.flags import SLAVE, directories, flag_source
 from runbook.services.mesos.log_lines import DESTROYED
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.registration import (
     StoredRegistration,
@@ -101,7 +103,7 @@ def _await_returning_slaves(site: Site, hosts: Hosts) -> Registrations:
     A new leader lists no slave at first. Right after a restart of the masters, each restart of a slave would otherwise
     need a gate that its plan could not show.
     """
-    registrations = Registrations.ask(site)
+    registrations = slave_registrations(Cluster(site))
     if hosts.mode is not Mode.APPLY or registrations.cluster is None:
         return registrations
     unlisted = [host for host in hosts.having("mesos_slave") if host.name not in registrations.slaves]
@@ -109,7 +111,9 @@ def _await_returning_slaves(site: Site, hosts: Hosts) -> Registrations:
     if not returning:
         return registrations
     return poll(
-        partial(Registrations.ask, site), until=lambda now: returning <= now.slaves.keys(), seconds=RETURN_TIMEOUT
+        lambda: slave_registrations(Cluster(site)),
+        until=lambda now: returning <= now.slaves.keys(),
+        seconds=RETURN_TIMEOUT,
     )
 
 

@@ -11,14 +11,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
-from runbook.engine.hosts import Hosts
-from runbook.services.common.daemon.configured import connected
 from runbook.services.common.daemon.costs import INTERRUPT
 from runbook.services.mesos.configuration import HostSettings, settings_in_place
 from runbook.services.mesos.flags import SLAVE
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.mesos.slave.reset import RESET, describe_loss, latest_path
@@ -32,7 +31,7 @@ _ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which the
 
 def leader_precondition(site: Site) -> Precondition:
     """Return the precondition that a master leads. Without a leader, a restarted slave cannot register."""
-    return Precondition("a master leads", lambda: MasterEnsemble.ask(site).led())
+    return Precondition("a master leads", lambda: master_ensemble(Cluster(site)).led())
 
 
 @dataclass(frozen=True)
@@ -40,13 +39,13 @@ class SlaveGuard:
     """Called with a host's name and a change of its slave, it returns the preconditions of that change.
 
     settings: returns the steps for the files that the slave must have.
-    hosts: open connections to use; without them, each check opens its own.
+    afresh: makes the reading of each check.
     observe: gets the forecast that is made just before the start.
     """
 
     site: Site
     settings: HostSettings
-    hosts: Hosts | None = None
+    afresh: Afresh = Cluster
     observe: Observer | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
@@ -58,7 +57,7 @@ class SlaveGuard:
             return ()
         if change.is_rollback:  # the former settings are those of its registration
             return ()
-        has_settings = partial(settings_in_place, self.site, self.hosts, host, self.settings, change, SLAVE)
+        has_settings = partial(settings_in_place, self.site, self.afresh, host, self.settings, change, SLAVE)
         return (
             Precondition(f"{SLAVE} on {host} has its settings", has_settings),
             leader_precondition(self.site),
@@ -70,8 +69,8 @@ class SlaveGuard:
 
         If the check holds, pass the forecast to `observe`, unless a reset comes first.
         """
-        with connected(self.site, self.hosts) as hosts:
-            forecast = forecasts(self.site, hosts.only(host))[host]
+        with self.afresh(self.site) as cluster:
+            forecast = forecasts(self.site, cluster.hosts.only(host))[host]
         ask_for_reset = _ASK_FOR_RESET.format(self.site.mesos.slave_program)
         if forecast.problem:
             return CheckOutcome(False, f"could not determine its registration: {forecast.problem}")

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
@@ -30,7 +29,7 @@ from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.workload import MesosWorkload
-from runbook.site import HostParameters, Site
+from runbook.site import HostParameters
 from runbook.steps.api import ApiStep
 
 MachineMode = Literal["up", "draining", "down"]
@@ -216,10 +215,10 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return SCHEDULE, {"windows": [*state.windows, window]}
 
 
-def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | None = None) -> CheckOutcome:
+def is_idle(masters: Masters, host: HostParameters, hosts: Hosts) -> CheckOutcome:
     """Check that a slave is down, and that its host runs no executor and no task.
 
-    `hosts`: open connections to use. Raises ServiceError, HostUnreachable and StepFailed.
+    Raises ServiceError, HostUnreachable and StepFailed.
     """
     machine, hint = MachineState.ask(masters.leader(), host), f"read the log of the slave on {host.name}"
     if machine.mode != "down":
@@ -228,5 +227,4 @@ def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | N
         )
     if machine.slave is not None and machine.drain_state != "DRAINED":
         return CheckOutcome(False, f"{machine.slave.id} is {machine.drain_state or 'still registered'}", hint=hint)
-    with Hosts.of(site) if hosts is None else nullcontext(hosts) as connections:
-        return MesosWorkload.ask(connections, host.name).empty()
+    return MesosWorkload.ask(hosts, host.name).empty()

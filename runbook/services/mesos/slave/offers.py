@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 import pandas as pd
 
 from runbook._util.wording import first
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.services.common.daemon.addresses import ip_of
@@ -21,7 +22,7 @@ from runbook.services.mesos.flags import (
     slave_warnings,
 )
 from runbook.services.mesos.model import SlaveRecord
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.questions import slave_registrations
 from runbook.services.mesos.slave.forecast import slave_states
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
@@ -31,7 +32,7 @@ from runbook.site.resources import parse_attributes
 
 def offered(site: Site, hosts: Hosts) -> CheckOutcome:
     """Check that the slaves of these hosts offer the ports in the parameters and run with the configured flags."""
-    registrations = Registrations.ask(site)
+    registrations = slave_registrations(Cluster(site))
     if registrations.cluster is None:
         assert registrations.problem is not None
         return CheckOutcome.of_error(registrations.problem)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from runbook.engine.hosts import Hosts
+from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.modes import Mode
 from runbook.engine.step import Step
 from runbook.errors import StepFailed
@@ -43,7 +43,7 @@ def slave_service(
     site: Site,
     host: HostParameters,
     *,
-    hosts: Hosts | None = None,
+    afresh: Afresh = Cluster,
     observe: Observer | None = None,
     edits: Sequence[Edit] = (),
 ) -> ConfiguredDaemon:
@@ -51,7 +51,7 @@ def slave_service(
 
     With KillMode=process the executors continue to run during a restart, and the slave reconnects to them; `roll_out`
     checks that they did. The step refuses to start a slave without its settings, without a leader, or with settings
-    that need a reset. `hosts` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
+    that need a reset. `afresh` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
     """
 
     def build_required_files(member: HostParameters, flags: Flags) -> Sequence[Step]:
@@ -60,7 +60,7 @@ def slave_service(
         del desired["containerizers"]  # they depend on whether Docker is installed
         return written(site, edits_for(desired, flags), flags)
 
-    guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, build_required_files, hosts, observe))
+    guard = UpgradeOrder(site, "mesos_slave", afresh, SlaveGuard(site, build_required_files, afresh, observe))
     return replace(daemon(site, SLAVE, host, edits), guard=guard, has_guards=True)
 
 
@@ -85,7 +85,7 @@ def start_steps(
     forecast: Forecast,
     mode: Mode,
     *,
-    hosts: Hosts | None = None,
+    afresh: Afresh = Cluster,
     observe: Observer | None = None,
     destructive: bool = False,
     upgrade: bool = False,
@@ -97,7 +97,7 @@ def start_steps(
     tasks on the host end before the slave gets a new id. If the forecast has a `problem`, the only step is one that
     fails with it.
 
-    hosts, observe: see `SlaveGuard`.
+    afresh, observe: see `SlaveGuard`.
     destructive: earlier restarts are known to have ended tasks.
     upgrade: the package comes first. A plan always includes it, because it may not be installed yet.
     refusal: why this slave must not be changed.
@@ -121,7 +121,7 @@ def start_steps(
     def build_steps() -> Sequence[Step]:
         """Return the steps in order: package, reset, files of flags, and the service. Raises StepFailed."""
         edits = slave_edits(site, host, flags, docker=forecast.docker)
-        service: Service = slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
+        service: Service = slave_service(site, host, afresh=afresh, observe=observe, edits=edits)
         service = _add_gate_unless_reset(service, forecast, destructive)
         if reset:
             service = replace(service, irreversible="the slave's registration is reset")
@@ -129,7 +129,7 @@ def start_steps(
             service = replace(service, may_end_once=True)
         package: Sequence[Step] = ()
         if upgrade or mode is Mode.PLAN:
-            package = install(site, UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [leader_precondition(site)]))
+            package = install(site, UpgradeOrder(site, "mesos_slave", afresh, lambda *_: [leader_precondition(site)]))
         return (
             *package,
             SlavePackaging(site.mesos),

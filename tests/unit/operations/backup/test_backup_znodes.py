@@ -42,6 +42,7 @@ from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.instances import restore_guard, steps
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.questions import leader_state
 from runbook.services.zookeeper import process
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
@@ -107,9 +108,7 @@ def part(port: int, unit: SimpleNamespace) -> MarathonZnodes:
 def mesos(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """The state of the leading master, in which the framework has two tasks."""
     state = {"slaves": [{"id": "S1", "hostname": "127.0.0.1"}], "frameworks": [framework(FRAMEWORK, LISTED, LATER)]}
-    monkeypatch.setattr(
-        znodes, "masters_of", lambda site: nullcontext(SimpleNamespace(cluster=lambda: ClusterState.of(state)))
-    )
+    monkeypatch.setattr(leader_state, "ask", lambda _: ClusterState.of(state))
     return state
 
 

@@ -301,12 +301,12 @@ def test_step_refuses_to_bring_a_slave_down_by_itself(cluster: FakeSlaves, fault
 def test_host_shows_whether_a_drained_slave_runs_a_task(cluster: FakeSlaves) -> None:
     drain()
     with masters_of(SITE) as masters:
-        assert is_idle(SITE, masters, NODE3).holds
+        assert is_idle(masters, NODE3, Hosts.of(SITE)).holds
         cluster.start("/web", "node3")
-        assert not is_idle(SITE, masters, NODE3).holds
+        assert not is_idle(masters, NODE3, Hosts.of(SITE)).holds
         cluster.unreachable = {"node3"}
         with pytest.raises(HostUnreachable):
-            is_idle(SITE, masters, NODE3)
+            is_idle(masters, NODE3, Hosts.of(SITE))
 
 
 # the steps, called directly

@@ -19,10 +19,10 @@ from runbook.engine.modes import Status
 from runbook.errors import LockHeld
 from runbook.operations.drain import command, quorums
 from runbook.operations.drain.command import command_lock, run_command
-from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.daemon import MasterDaemon
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.zookeeper.daemon import ZooKeeperDaemon
-from runbook.services.zookeeper.ensemble import Ensemble
+from runbook.services.zookeeper.questions import zookeeper_ensemble
 from tests.support.samples.mesos_site import site
 
 Event = dict[str, Any]
@@ -137,15 +137,15 @@ def test_daemon_that_a_finished_command_leaves_behind_keeps_no_lock(tmp_path: Pa
     [
         (1, None, False, "ZooKeeper has no quorum without node1: only node1 can vote"),
         (2, None, False, "only node1 and node2 can vote"),
-        (3, Ensemble, False, "ZooKeeper: too few remain"),
-        (3, MasterEnsemble, False, "Mesos master: too few remain"),
+        (3, zookeeper_ensemble, False, "ZooKeeper: too few remain"),
+        (3, master_ensemble, False, "Mesos master: too few remain"),
         (3, None, True, "ZooKeeper: enough remain; Mesos master: enough remain"),
     ],
 )
 def test_each_quorum_of_the_host_must_hold_without_it(
-    monkeypatch: pytest.MonkeyPatch, members: int, refusing: type | None, holds: bool, text: str
+    monkeypatch: pytest.MonkeyPatch, members: int, refusing: object, holds: bool, text: str
 ) -> None:
-    for kind in (Ensemble, MasterEnsemble):
+    for kind in (zookeeper_ensemble, master_ensemble):
         spared = CheckOutcome(kind is not refusing, f"{'too few' if kind is refusing else 'enough'} remain")
         ensemble = SimpleNamespace(complete=lambda: CheckOutcome(True, ""), can_spare=lambda host, it=spared: it)
         monkeypatch.setattr(kind, "ask", lambda site, it=ensemble: it)

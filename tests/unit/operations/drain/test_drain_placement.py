@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from runbook.operations.drain.placement import DrainForecast, Effect
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.registrations import Registrations
 from tests.support.recorded.mesos import payload
 from tests.support.samples.marathon_answers import in_11, task
 

@@ -15,8 +15,10 @@ from runbook.operations.members.masters import fencing_order, voters
 from runbook.operations.members.transition import EnsembleStage, Transition
 from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.ensemble import MasterEnsemble
+from runbook.services.mesos.master.checks import catching_up, find_voting
 from runbook.services.mesos.master.daemon import MasterDaemon
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.zookeeper.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.ensemble import Ensemble
 from runbook.services.zookeeper.questions import zookeeper_ensemble
@@ -62,7 +64,7 @@ def answer(
     monkeypatch.setattr(quorums, "completeness", lambda *_: CheckOutcome(is_complete, "complete"))
     monkeypatch.setattr("runbook.services.mesos.master.guards.with_votes", lambda site, ensemble, hosts: ensemble)
     monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: members)
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
+    monkeypatch.setattr(master_ensemble, "ask", lambda _: masters(2, 2, 2))
     rejoins = CheckOutcome(can_rejoin, "a new process may not rejoin")
     for kind in (ZooKeeperDaemon, MasterDaemon, MarathonDaemon):
         monkeypatch.setattr(kind, "can_rejoin", lambda *_: rejoins)
@@ -182,14 +184,23 @@ def test_a_master_votes_if_its_log_or_its_metric_shows_it(
 ) -> None:
     parameters = site("123", "123")
     on_models(monkeypatch, lambda name: MesosHost(log="Replica is in VOTING status" * (name == "node1")))
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
+    monkeypatch.setattr(master_ensemble, "ask", lambda _: masters(2, 2, 2))
     monkeypatch.setattr(MesosMaster, "metrics", lambda master: {"registrar/log/recovered": master.name == "node2"})
     outcome = voters(parameters, Hosts.of(parameters), needed)
     assert (outcome.holds, outcome.text) == (holds, f"2 of 3 log replicas vote (node1, node2), {needed} needed")
 
 
+def test_the_last_state_in_its_log_decides_whether_a_master_votes(monkeypatch: pytest.MonkeyPatch) -> None:
+    parameters, votes, copies = site("123", "123"), "Replica is in VOTING status\n", "Replica is in EMPTY status\n"
+    logs = {"node1": copies + votes, "node2": votes + copies, "node3": ""}
+    on_models(monkeypatch, lambda name: MesosHost(log=logs[name]))
+    monkeypatch.setattr(MesosMaster, "metrics", lambda master: {})
+    assert find_voting(parameters, Hosts.of(parameters), masters(2, 2, 2)) == ["node1"]
+    assert catching_up(parameters, Hosts.of(parameters)) == {"node2"}
+
+
 def test_no_master_counts_as_a_voter_without_a_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     parameters = site("123", "123")
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(REFUSED, 2, 2, replicas=[1, 2, 3]))
+    monkeypatch.setattr(master_ensemble, "ask", lambda _: masters(REFUSED, 2, 2, replicas=[1, 2, 3]))
     outcome = voters(parameters, Hosts.of(parameters), 1)
     assert (outcome.holds, outcome.text) == (False, "no master leads")

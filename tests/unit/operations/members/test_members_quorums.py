@@ -32,7 +32,7 @@ from runbook.operations.members.transition import Transition
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import ZooCfg, server_lines

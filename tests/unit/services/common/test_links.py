@@ -16,7 +16,7 @@ from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.services.common.links import check_routes
 from runbook.services.marathon.instances import checks as marathon
 from runbook.services.mesos.master import guards as masters
-from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.peers import can_rejoin
 from runbook.services.zookeeper.questions import zookeeper_ensemble
@@ -114,10 +114,10 @@ def test_a_client_needs_one_member(closed: tuple[str, ...], holds: bool) -> None
 @pytest.mark.parametrize("closed", [None, "node1", "node3"])
 def test_masters_and_marathon_need_their_ports(monkeypatch: pytest.MonkeyPatch, closed: str | None) -> None:
     cluster = SimpleNamespace(answering=dict.fromkeys(NAMES), leader="node1")
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: cluster)
+    monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: cluster)
     to_master = hosts_with({(closed, SITE.mesos.master.port): SILENT})
     to_marathon = hosts_with({(closed, SITE.marathon.api_port): SILENT})
-    assert masters.can_rejoin(SITE, "node2", to_master).holds is (closed is None)
+    assert masters.can_rejoin(SITE, "node2", reading_over(to_master)).holds is (closed is None)
     assert marathon._can_rejoin(to_marathon, SITE.hosts[1], cluster).holds is (closed is None)
     assert marathon._can_rejoin(to_master, SITE.hosts[1], cluster).holds is (closed != "node1")
 

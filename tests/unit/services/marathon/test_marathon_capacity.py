@@ -13,7 +13,7 @@ from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage
 from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.registrations import Registrations
 from tests.support.samples.marathon_answers import task
 
 Json = dict[str, Any]

@@ -12,7 +12,7 @@ import pytest
 
 from runbook.errors import StepFailed
 from runbook.services.marathon.apps.recovery import CrashDrill, HostLosses
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.registrations import Registrations
 from tests.support.hosts.local import PRESENT, SHELLS
 from tests.support.samples.marathon_answers import in_11, task
 from tests.support.samples.mesos_site import site

@@ -13,8 +13,10 @@ from runbook.hosts.facts.system import Clock
 from runbook.services.common import logs
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import Election
-from runbook.services.mesos.master.checks import MasterEnsemble, catching_up, is_one_step
+from runbook.services.mesos.ensemble import MasterEnsemble, is_one_step
+from runbook.services.mesos.master.checks import catching_up
 from runbook.services.mesos.master.guards import MasterGuard, before_stop_of_master, require_quorum_of_read_only
+from runbook.services.mesos.questions import master_ensemble
 from tests.support.models.host import on_models
 from tests.support.models.mesos import MesosHost
 from tests.support.samples.mesos_site import site
@@ -81,7 +83,7 @@ def test_a_rollback_ends_a_master_only_if_the_others_are_a_quorum(
     ensemble: MasterEnsemble, holds: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_models(monkeypatch, lambda name: MesosHost())
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: ensemble)
+    monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: ensemble)
     guard = MasterGuard(site(len(ensemble.views)), lambda _: ())
     (precondition,) = guard("node3", Change("", actions=("restart",), is_rollback=True))
     assert precondition.probe().holds is holds
@@ -89,7 +91,7 @@ def test_a_rollback_ends_a_master_only_if_the_others_are_a_quorum(
 
 def test_a_rollback_does_not_count_a_master_that_still_copies_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: MesosHost(log="Replica is in EMPTY status"))
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, SILENT))
+    monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: masters(2, 2, SILENT))
     (precondition,) = MasterGuard(site(), lambda _: ())("node3", Change("", actions=("restart",), is_rollback=True))
     assert precondition.probe().text == "1 log replicas remain without node3, quorum needs 2"
 
@@ -344,9 +346,9 @@ def test_a_master_that_zookeeper_does_not_name_first_is_not_the_leader() -> None
 def test_a_stop_also_asks_the_master_that_it_stops(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
     on_models(monkeypatch, lambda name: MesosHost())
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda _, also: asked.extend(also) or masters(2, 2, 2, 2))
+    monkeypatch.setattr(master_ensemble, "ask", lambda _, also: asked.append(also) or masters(2, 2, 2, 2))
     (precondition,) = before_stop_of_master(site(slaves=4), "node4", Change("", actions=("stop",)))
-    assert (precondition.probe().holds, [host.name for host in asked]) == (True, ["node4"])
+    assert (precondition.probe().holds, asked) == (True, ["node4"])
 
 
 def test_a_read_only_master_must_have_the_quorum_of_the_site(monkeypatch: pytest.MonkeyPatch) -> None:

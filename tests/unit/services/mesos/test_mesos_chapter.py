@@ -15,6 +15,7 @@ from runbook.events import Event
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master import checks
 from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.slave import chapter, effect, forecast, offers
 from runbook.services.mesos.slave import daemon as slaves
 from runbook.services.mesos.slave.chapter import MesosSlaves
@@ -50,7 +51,7 @@ def test_only_selected_slaves_must_offer_the_new_resources(
 def test_only_selected_masters_must_have_the_new_flags(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
 ) -> None:
-    monkeypatch.setattr(checks.MasterEnsemble, "ask", lambda _: Mock(complete=lambda: CheckOutcome(True, "")))
+    monkeypatch.setattr(master_ensemble, "ask", lambda _: Mock(complete=lambda: CheckOutcome(True, "")))
     monkeypatch.setattr(MesosMaster, "flags", lambda master: {})
     monkeypatch.setattr(
         checks, "flag_differences", lambda _, flags, host: [] if host.name == "node1" else ["cluster differs"]

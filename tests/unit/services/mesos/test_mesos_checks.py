@@ -11,8 +11,8 @@ import pytest
 from runbook.errors import EndpointUnreachable, NoLeader, RunbookError
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.election import Election, MasterView
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.ensemble import MasterEnsemble
+from runbook.services.mesos.registrations import Registrations
 from tests.support.recorded.mesos import election, payload
 from tests.support.samples.mesos_site import site
 

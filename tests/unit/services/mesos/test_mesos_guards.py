@@ -25,14 +25,16 @@ from runbook.operations.drain import quorums
 from runbook.services.common.daemon.configured import in_place
 from runbook.services.mesos import configuration, steps
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
+from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.master import guards as master_guards
 from runbook.services.mesos.master import steps as master_steps
-from runbook.services.mesos.master.checks import MasterEnsemble, catching_up
+from runbook.services.mesos.master.checks import catching_up
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.questions import master_ensemble, slave_registrations
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.slave import daemon as slaves
 from runbook.services.mesos.slave import guards
 from runbook.services.mesos.slave import steps as slave_steps
-from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import ENDED_TASKS
 from runbook.services.mesos.slave.info import Incompatibility
@@ -113,7 +115,7 @@ def test_restart_stop_and_drain_count_only_masters_that_are_known_to_vote(
     host: str, log: MesosHost | Unknown, votes: bool, models: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     models[host] = log
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: masters(2, 2, 2))
+    monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: masters(2, 2, 2))
     monkeypatch.setattr(quorums, "takes_part", lambda *_: CheckOutcome(True, ""))
     monkeypatch.setattr(master_guards, "can_rejoin", lambda *_: CheckOutcome(True, ""))
     guard = master_guards.MasterGuard(SITE, lambda _: ())
@@ -228,7 +230,7 @@ def test_a_master_that_names_a_dead_leader_is_not_back() -> None:
 def test_a_master_without_the_role_stops_only_if_it_is_not_needed(
     ensemble: MasterEnsemble, holds: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: ensemble)
+    monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: ensemble)
     parameters = site(slaves=4)
     step = slave_steps.start_steps(parameters, parameters.hosts[3], Forecast("node4"), Mode.APPLY)[-1]
     assert [outcome.holds for outcome in evaluated(step, STOP, "node4")] == [holds]
@@ -240,7 +242,7 @@ def test_the_step_of_a_master_checks_its_files_and_the_quorum(monkeypatch: pytes
         return CheckOutcome(False, " ".join(step.path for step in settings))
 
     monkeypatch.setattr(configuration, "in_place", nothing_written)
-    monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, REFUSED))
+    monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: masters(2, 2, REFUSED))
     _, files, spared = evaluated(master_steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
     assert {"/etc/mesos-master/quorum", "/etc/mesos/zk"} <= set(files.text.split())
     assert "/etc/mesos-master/ip" not in files.text.split(), "the same wave writes it"
@@ -283,10 +285,10 @@ class Rollout:
         for module in (slaves, guards):
             monkeypatch.setattr(module, "forecasts", lambda *_: {"node1": self.forecast})
         monkeypatch.setattr(configuration, "in_place", lambda *_: CheckOutcome(True, ""))
-        monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
+        monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: masters(2, 2, 2))
         monkeypatch.setattr(slaves, "registration", lambda _, **options: CheckOutcome(True, "registered"))
         monkeypatch.setattr(
-            Registrations,
+            slave_registrations,
             "ask",
             lambda _: Registrations.of({"node1": self.leader["slaves"][0]["pid"].partition("@")[2]}, self.leader),
         )

@@ -18,8 +18,8 @@ from runbook.services.marathon.questions import instance_views
 from runbook.services.marathon.rules import instances
 from runbook.services.mesos import host_names, questions
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.rules import slaves
-from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
 
