@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
-from typing import Any
 
 from runbook._util.wording import plural
-from runbook.engine.modes import DIFFERING, DOES_NOT_APPLY, NOT_SELECTED, Mode, Status, Verdict
+from runbook.engine.modes import DIFFERING, DOES_NOT_APPLY, Mode, Status, Verdict
+from runbook.engine.typed_events import (
+    CheckEvent,
+    GateEvent,
+    ResultEvent,
+    StepEvent,
+    TypedEvent,
+    is_unselected,
+)
 
 
 class Outcome(StrEnum):
@@ -68,15 +75,15 @@ def worst(outcomes: Iterable[Outcome]) -> Outcome:
     return max(outcomes, key=list(Outcome).index, default=Outcome.OK)
 
 
-def of_section(events: Sequence[Mapping[str, Any]], mode: Mode) -> Outcome:
+def of_section(events: Sequence[ResultEvent | GateEvent], mode: Mode) -> Outcome:
     """Return the outcome of a section from its steps, checks and refused gates: `ok` only if none was left out."""
     outcome = worst(of_event(event, mode) for event in events)
-    omitted = [event for event in events if is_omitted(event)]
+    omitted = [event for event in events if event.is_omitted]
     if outcome is not Outcome.OK or not omitted:
         return outcome
     if len(omitted) < len(events):
         return Outcome.PARTIAL
-    return Outcome.NOT_EVALUATED if all(event["event"] == "check" for event in omitted) else Outcome.SKIPPED
+    return Outcome.NOT_EVALUATED if all(isinstance(event, CheckEvent) for event in omitted) else Outcome.SKIPPED
 
 
 def of_chapter(sections: Iterable[Outcome]) -> Outcome:
@@ -88,66 +95,26 @@ def of_chapter(sections: Iterable[Outcome]) -> Outcome:
     return Outcome.OK if outcome is Outcome.PARTIAL else Outcome.SKIPPED if outcome.is_omission else outcome
 
 
-def is_omitted(event: Mapping[str, Any]) -> bool:
-    """Return whether an event is a skipped step, a check that was not evaluated, or a gate that was not approved."""
-    if event["event"] == "check":
-        return verdict(event) is Verdict.NOT_EVALUATED
-    if event["event"] == "gate":
-        return bool(event["answer"] != "approved")
-    return bool(event["event"] == "step" and event["status"] == Status.SKIPPED)
-
-
-def is_gap(event: Mapping[str, Any], mode: Mode) -> bool:
+def is_gap(event: ResultEvent, mode: Mode) -> bool:
     """Return whether a step or check was left out, although the run was asked for it. Such a run is never `ok`.
 
     A plan has no gaps, because what it cannot know yet is examined by its apply.
     """
-    return mode is not Mode.PLAN and is_omitted(event) and not is_routine(event) and not is_unselected(event)
+    return mode is not Mode.PLAN and event.is_omitted and not event.is_routine and not is_unselected(event)
 
 
-def is_routine(event: Mapping[str, Any]) -> bool:
-    """Return whether a step or check is left out in every such run, as a test is, or has nothing to check."""
-    return bool(event.get("routine")) or not event.get("applies", True)
-
-
-def is_unselected(event: Mapping[str, Any]) -> bool:
-    """Return whether a step or check was left out because `--hosts` does not name its host."""
-    reason: str = event.get("summary") or event.get("evidence") or ""
-    return reason.startswith(NOT_SELECTED)
-
-
-def list_blamed(event: Mapping[str, Any]) -> list[str]:
-    """Return the hosts that a failed step or check blames. A step that names none blames its own host or service."""
-    if "blamed" not in event and event["event"] == "step":
-        return [event["host"]]
-    return list(event.get("blamed", ()))
-
-
-def of_event(event: Mapping[str, Any], mode: Mode) -> Outcome:
+def of_event(event: TypedEvent, mode: Mode) -> Outcome:
     """Return what a `step` or `check` event found or changed; `ok` if nothing, and for other events.
 
     A check that does not hold fails its section; in a plan, only if it `blocks` the apply. What was left out is
     weighed by `of_section`.
     """
-    match event["event"]:
-        case "step":
-            status = Status(event["status"])
+    match event:
+        case StepEvent(status=status):
             return Outcome.DRIFT if status in DIFFERING and mode is Mode.VERIFY else _OF_STEP[status]
-        case "check" if mode is not Mode.PLAN or event.get("blocks"):
-            return Outcome.FAILED if verdict(event) is Verdict.FAILS else Outcome.OK
+        case CheckEvent(verdict=Verdict.FAILS) if mode is not Mode.PLAN or event.blocks:
+            return Outcome.FAILED
     return Outcome.OK
-
-
-def verdict(event: Mapping[str, Any]) -> Verdict:
-    """Return the verdict of a `check` event."""
-    if event["holds"]:
-        return Verdict.HOLDS
-    return Verdict.FAILS if event.get("evaluated", True) else Verdict.NOT_EVALUATED
-
-
-def verdict_text(event: Mapping[str, Any]) -> str:
-    """Return the verdict of a `check` event as it is shown: `does not apply` if there was nothing to check."""
-    return verdict(event).value if event.get("applies", True) else DOES_NOT_APPLY
 
 
 def describe_checks(verdicts: Iterable[str]) -> str:
@@ -163,19 +130,17 @@ def describe_checks(verdicts: Iterable[str]) -> str:
     return ", ".join(parts)
 
 
-def describe(event: Mapping[str, Any]) -> str:
+def describe(event: ResultEvent) -> str:
     """Return a `step` event as `host: step:line: summary`, a `check` event as `name: evidence`.
 
     The line is that of the first difference in the step's file.
     """
-    return (
-        f"{event['host']}: {_describe_without_host(event)}"
-        if event["event"] == "step"
-        else _describe_without_host(event)
-    )
+    if isinstance(event, StepEvent):
+        return f"{event.host}: {_describe_without_host(event)}"
+    return _describe_without_host(event)
 
 
-def describe_all(events: Iterable[Mapping[str, Any]], hosts: Sequence[str] = ()) -> list[str]:
+def describe_all(events: Iterable[ResultEvent], hosts: Sequence[str] = ()) -> list[str]:
     """Describe many events in as few lines as possible.
 
     Hosts with the same description share a line, in the order of `hosts`. An unreachable host has one line for all its
@@ -183,10 +148,12 @@ def describe_all(events: Iterable[Mapping[str, Any]], hosts: Sequence[str] = ())
     """
     groups: dict[str, list[str]] = {}
     for event in events:
-        unreachable = event.get("status") == Status.UNREACHABLE and event.get("summary")
-        group = groups.setdefault(unreachable or _describe_without_host(event), [])
-        if event["event"] == "step":
-            group.append(event["host"])
+        if isinstance(event, CheckEvent):
+            groups.setdefault(_describe_without_host(event), [])
+        elif event.status is Status.UNREACHABLE and event.summary:
+            groups.setdefault(event.summary, []).append(event.host)
+        else:
+            groups.setdefault(_describe_without_host(event), []).append(event.host)
     return [f"{', '.join(in_order(names, hosts))}: {text}" if names else text for text, names in groups.items()]
 
 
@@ -196,13 +163,13 @@ def in_order(names: Iterable[str], order: Sequence[str]) -> list[str]:
     return sorted(dict.fromkeys(names), key=lambda name: positions.get(name, len(positions)))
 
 
-def _describe_without_host(event: Mapping[str, Any]) -> str:
+def _describe_without_host(event: ResultEvent) -> str:
     """Return a `check` event as `name: evidence`, and a `step` event as `step:line: summary`."""
-    if event["event"] == "check":
-        return f"{event['name']}: {event['evidence']}"
-    line = first_line(event.get("diff", ""))
-    place = f"{event['step']}:{line}" if line else event["step"]
-    return f"{place}: {event['summary']}" if event.get("summary") else place
+    if isinstance(event, CheckEvent):
+        return f"{event.name}: {event.evidence}"
+    line = first_line(event.diff)
+    place = f"{event.step}:{line}" if line else event.step
+    return f"{place}: {event.summary}" if event.summary else place
 
 
 def first_line(diff: str) -> int | None:

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from runbook._util.wording import first, plural
 from runbook.engine.modes import Mode, Status
+from runbook.engine.typed_events import StepEvent
 from runbook.engine.undone import UndoneChanges
 from runbook.secrets import redact
 from runbook.views.change_table import ChangeTable, Fold, StepRow, Variant
@@ -55,7 +56,7 @@ class ResultTable:
         self._hosts = list(dict.fromkeys(result.host for result in results))
         self._addresses = addresses if len(self._hosts) > NAMED else {}
         self._unreachable = [result for result in results if result.status is Status.UNREACHABLE]
-        self._rollback = UndoneChanges.of([result.row() for result in results])
+        self._rollback = UndoneChanges.of([StepEvent.of(result.row()) for result in results])
         self._undone = {id(results[position]) for position in self._rollback.positions}
         self._not_made = self._undone | {id(results[position]) for position in self._rollback.own_positions}
         self._by_step: dict[str, list[Result]] = {}

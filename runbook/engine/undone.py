@@ -4,31 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Self
+from typing import Self
 
 from runbook._util.wording import first
 from runbook.engine.modes import Status
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 
 ROLLBACK = "rollback of "
 """The label of a step that takes back a file or a restart begins with this, and ends with the path or the label."""
 OF_OTHER_RECORD = "undo the write of record"
 """The summary of a rollback begins with this if the write is not one of its own record."""
 
-Result = dict[str, Any]
-"""The result of a step, as the journal stores it."""
 
-
-def subject_of(step: Result) -> str:
+def subject_of(step: StepEvent) -> str:
     """Return the file that a step changes, or else its label."""
-    if step.get("diff", "").startswith("--- "):
-        paths: list[str] = [line[4:] for line in step["diff"].split("\n", 2)[:2]]
+    if step.diff.startswith("--- "):
+        paths = [line[4:] for line in step.diff.split("\n", 2)[:2]]
         return next((path for path in paths if path != "/dev/null"), paths[0])
-    label: str = step["step"].replace("instances of /", "app /")
+    return subject_of_label(step.step)
+
+
+def subject_of_label(label: str) -> str:
+    """Return the file that a step's label names, or else the label."""
+    label = label.replace("instances of /", "app /")
     _, slash, path = label.partition(" /")
     return f"/{path}" if slash and not label.startswith("app ") else label.removeprefix(ROLLBACK)
 
 
-def pair_with_rollbacks(placed: Iterable[tuple[object, Result]]) -> list[tuple[Result, Result]]:
+def pair_with_rollbacks(placed: Iterable[tuple[object, StepEvent]]) -> list[tuple[StepEvent, StepEvent]]:
     """Return each changed or failed step that a rollback took back, with the step of that rollback.
 
     A file is rolled back write by write, the newest first, and a restart only by the section that made it. A step may
@@ -36,28 +41,28 @@ def pair_with_rollbacks(placed: Iterable[tuple[object, Result]]) -> list[tuple[R
     `placed` has each step with a key of its section, in the order of their time on each host.
     """
     pairs, further = [], []
-    made: dict[tuple[str, str], list[tuple[object, Result]]] = {}
+    made: dict[tuple[str, str], list[tuple[object, StepEvent]]] = {}
     for section, step in placed:
         subject = subject_of(step)
-        earlier = made.setdefault((step["host"], subject), [])
-        if not step["step"].startswith(ROLLBACK):
-            if step["status"] in (Status.CHANGED, Status.FAILED, Status.UNREACHABLE):
+        earlier = made.setdefault((step.host, subject), [])
+        if not step.step.startswith(ROLLBACK):
+            if step.status in (Status.CHANGED, Status.FAILED, Status.UNREACHABLE):
                 earlier.append((section, step))
-        elif step.get("summary", "").startswith(OF_OTHER_RECORD) or (subject.startswith("/") and step.get("diff")):
+        elif step.summary.startswith(OF_OTHER_RECORD) or (subject.startswith("/") and step.diff):
             continue
         elif earlier and (subject.startswith("/") or earlier[-1][0] == section):
-            if step["status"] == Status.CHANGED:
+            if step.status == Status.CHANGED:
                 pairs.append((earlier.pop()[1], step))
-            elif step["status"] == Status.OK and earlier[-1][1]["status"] != Status.CHANGED:
+            elif step.status == Status.OK and earlier[-1][1].status != Status.CHANGED:
                 earlier.pop()  # it failed before it wrote
-        elif step["status"] == Status.CHANGED and subject.startswith("/"):
+        elif step.status == Status.CHANGED and subject.startswith("/"):
             further.append(step)
     last_undone = {_place(undoing): step for step, undoing in pairs}
     return pairs + [(last_undone[key], step) for step in further if (key := _place(step)) in last_undone]
 
 
-def _place(step: Result) -> tuple[str, str | None]:
-    return step["host"], step.get("section")
+def _place(step: StepEvent) -> tuple[str, str | None]:
+    return step.host, step.section
 
 
 @dataclass
@@ -74,21 +79,21 @@ class UndoneChanges:
     incomplete: list[str] = field(default_factory=list)
 
     @classmethod
-    def of(cls, steps: Sequence[Result]) -> Self:
-        """Return it for results as the journal stores them. Those of each host must be in the order of their time."""
+    def of(cls, steps: Sequence[StepEvent]) -> Self:
+        """Return it for the results of steps. Those of each host must be in the order of their time."""
         undone = cls()
-        if not any(step["step"].startswith(ROLLBACK) for step in steps):
+        if not any(step.step.startswith(ROLLBACK) for step in steps):
             return undone
-        paired = {id(step) for step, _ in pair_with_rollbacks((step.get("section"), step) for step in steps)}
+        paired = {id(step) for step, _ in pair_with_rollbacks((step.section, step) for step in steps)}
         for position, step in enumerate(steps):
-            if not step["step"].startswith(ROLLBACK):
-                if step["status"] == Status.CHANGED and id(step) in paired:
+            if not step.step.startswith(ROLLBACK):
+                if step.status == Status.CHANGED and id(step) in paired:
                     undone.positions.add(position)
-            elif step["status"] in (Status.FAILED, Status.UNREACHABLE, Status.KEPT, Status.SKIPPED):
-                undone.incomplete.append(step["host"])
-            elif step["status"] == Status.CHANGED:
+            elif step.status in (Status.FAILED, Status.UNREACHABLE, Status.KEPT, Status.SKIPPED):
+                undone.incomplete.append(step.host)
+            elif step.status == Status.CHANGED:
                 undone.own_positions.add(position)
-                undone.subjects.setdefault(step["host"], []).append(step["step"].removeprefix(ROLLBACK))
+                undone.subjects.setdefault(step.host, []).append(step.step.removeprefix(ROLLBACK))
         return undone
 
     def describe(self) -> str:

@@ -10,6 +10,9 @@ import msgspec
 from runbook._util.numbering import is_chapter_number
 from runbook.engine import outcomes
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    CheckEvent,
+)
 from runbook.records import journal, record
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
@@ -114,12 +117,12 @@ def _list_causes(history: History, directory: Path) -> Iterator[str]:
     """Yield a line, without host names, for each step that differs, failed check, and finding of drift."""
     for section in (section for chapter in history.last_runs for section in chapter.counted):
         place = f"{section.number} {section.title}".strip()
-        for event in (*section.steps, *section.checks):
+        for event in section.results:
             outcome = outcomes.of_event(event, section.mode)
             if outcome in (Outcome.DRIFT, Outcome.WOULD_CHANGE):
-                yield f"{place}: {event['step']}"
-            elif outcome is Outcome.FAILED and event["event"] == "check":
-                yield f"{place}: does not hold: {event['name']}"
+                yield f"{place}: {event.name}"
+            elif outcome is Outcome.FAILED and isinstance(event, CheckEvent):
+                yield f"{place}: does not hold: {event.name}"
         if section.drift:
             yield from _read_finding_causes(directory, section.number) or [place]
 

@@ -146,13 +146,11 @@ def _list_section_states(section: SectionHistory, group: str, texts: bool) -> It
     """Yield the states of a section, its steps and its checks, without noise. `texts` adds summary and evidence."""
     yield Subject(group, "outcome"), str(section.outcome)
     for step in section.steps:
-        state = f"{step['status']}: {step['summary']}" if texts and step.get("summary") else step["status"]
-        yield Subject(group, step["step"], step["host"]), without_noise(f"{state}\n{step.get('diff', '')}")
+        state = f"{step.status}: {step.summary}" if texts and step.summary else step.status
+        yield Subject(group, step.step, step.host), without_noise(f"{state}\n{step.diff}")
     for check in section.checks:
-        state = (
-            f"{outcomes.verdict(check)}: {' '.join(check['evidence'].split())}" if texts else outcomes.verdict(check)
-        )
-        yield Subject(group, f"{CHECK}{check['name']}"), without_noise(state)
+        state = f"{check.verdict}: {' '.join(check.evidence.split())}" if texts else check.verdict
+        yield Subject(group, f"{CHECK}{check.name}"), without_noise(state)
 
 
 def without_noise(text: str) -> str:

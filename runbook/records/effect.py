@@ -11,9 +11,12 @@ from enum import StrEnum
 
 from runbook.engine.diff import combine_diffs
 from runbook.engine.modes import Status
+from runbook.engine.typed_events import (
+    GateEvent,
+    StepEvent,
+)
 from runbook.engine.undone import subject_of
 from runbook.records.history import ChapterHistory, History
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.records.undone import find_undone
 
@@ -56,7 +59,7 @@ class MadeChange:
 
     chapter: ChapterHistory
     section: SectionHistory
-    step: Entry
+    step: StepEvent
     diff: str
     motives: tuple[Motive, ...]
     fate: Fate = Fate.STANDS
@@ -68,7 +71,7 @@ class RefusedGate:
 
     chapter: ChapterHistory
     section: SectionHistory
-    gate: Entry
+    gate: GateEvent
     motive: Motive
 
 
@@ -86,14 +89,14 @@ class NetEffect:
         effect = cls()
         for chapter in history.chapters:
             for section in chapter.sections:
-                made = [step for step in section.steps if step["status"] == Status.CHANGED and id(step) not in undoing]
-                refused = [gate for gate in section.gates if gate["answer"] != "approved"]
+                made = [step for step in section.steps if step.status == Status.CHANGED and id(step) not in undoing]
+                refused = [gate for gate in section.gates if not gate.is_approved]
                 if not made and not refused:
                     continue
                 motive = Motive.of(history, chapter, section)
                 for step in made:
                     fate = Fate.ROLLED_BACK if id(step) in undone else Fate.STANDS
-                    effect.edits.append(MadeChange(chapter, section, step, step.get("diff", ""), (motive,), fate))
+                    effect.edits.append(MadeChange(chapter, section, step, step.diff, (motive,), fate))
                 effect.refusals.extend(RefusedGate(chapter, section, gate, motive) for gate in refused)
         effect._combine_edits()
         return effect
@@ -101,7 +104,7 @@ class NetEffect:
     def of_chapter(self, chapter: ChapterHistory) -> NetEffect:
         """Return the part that one run of a chapter has caused, each edit with its own diff and motive."""
         own = (edit for edit in self.edits if edit.chapter is chapter)
-        edits = [replace(edit, diff=edit.step.get("diff", ""), motives=edit.motives[-1:]) for edit in own]
+        edits = [replace(edit, diff=edit.step.diff, motives=edit.motives[-1:]) for edit in own]
         edits = [replace(edit, fate=Fate.STANDS) if edit.fate is Fate.AMENDED else edit for edit in edits]
         return NetEffect(edits, [refusal for refusal in self.refusals if refusal.chapter is chapter])
 
@@ -112,9 +115,9 @@ class NetEffect:
     def _combine_edits(self) -> None:
         """Let each edit take over the earlier ones of its subject whose values it replaces, and set their fates."""
         by_subject: dict[tuple[str, str], list[MadeChange]] = {}
-        for edit in sorted(self.standing, key=lambda edit: edit.step.get("time", "")):
+        for edit in sorted(self.standing, key=lambda edit: edit.step.time):
             subject = subject_of(edit.step)
-            earlier = by_subject.setdefault((edit.step["host"], subject), [])
+            earlier = by_subject.setdefault((edit.step.host, subject), [])
             for former in reversed([former for former in earlier if former.fate is Fate.STANDS]):
                 if _replaces_whole(edit, former, subject):
                     former.fate = Fate.OVERTAKEN

@@ -58,14 +58,14 @@ def _remove_passages(message: str, passages: Iterable[str]) -> str:
 
 def _find_suspected_parameters(error: RunbookError, site: Site, sections: Sequence[SectionHistory]) -> list[Entry]:
     """Return the parameters that may have caused an error: those it mentions, and changed ones if it has logs."""
-    failed = [step for step in sections[-1].steps if step["status"] == Status.FAILED]
+    failed = [step for step in sections[-1].steps if step.status == Status.FAILED]
     logs = error.parts.logs
-    hosts = {step["host"] for step in failed} | {host for host, _ in logs}
-    apps = {word for step in failed for word in step["step"].split() if word.startswith("/")}
-    changed = [step for section in sections for step in section.steps if step["status"] == Status.CHANGED]
-    steps = [step for step in (*changed, *failed) if step["host"] in hosts]
-    diffs = [step.get("attempted", step["diff"]) for step in steps if not step["step"].startswith(ROLLBACK)]
-    texts = [evidence(step.get("output", "")) or step["summary"] for step in failed]
+    hosts = {step.host for step in failed} | {host for host, _ in logs}
+    apps = {word for step in failed for word in step.step.split() if word.startswith("/")}
+    changed = [step for section in sections for step in section.steps if step.status == Status.CHANGED]
+    steps = [step for step in (*changed, *failed) if step.host in hosts]
+    diffs = [step.attempted or step.diff for step in steps if not step.step.startswith(ROLLBACK)]
+    texts = [evidence(step.output) or step.summary for step in failed]
     texts += [evidence(log) for _, log in logs]
     candidates = suspects(site, hosts | apps, filter(None, diffs), "\n".join(dict.fromkeys(texts)))
     return [asdict(suspect) for suspect in candidates if suspect.mentioned or logs]

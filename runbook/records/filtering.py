@@ -7,6 +7,7 @@ of the report turns a choice into one CSS rule, so that the browser does the wor
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from itertools import chain
 
 from markupsafe import Markup
@@ -14,10 +15,13 @@ from markupsafe import Markup
 from runbook.engine import outcomes
 from runbook.engine.modes import Status
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    StepEvent,
+    TypedEvent,
+)
 from runbook.hosts.executions.execution import OWN_READING
 from runbook.records.grouping import kind_of
 from runbook.records.history import ChapterHistory, History
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 
 CLUSTER = "all"
@@ -41,13 +45,13 @@ class Filtering:
     def position(self, host: str) -> str:
         return self._positions[host]
 
-    def events(self, events: Iterable[Entry]) -> Markup:
+    def events(self, events: Iterable[TypedEvent]) -> Markup:
         """Return the attributes of an element that shows these steps, checks and gates."""
         return _format_attributes(self._collect_positions(events))
 
-    def places(self, step: Entry, hosts: Iterable[str]) -> Markup:
+    def places(self, step: StepEvent, hosts: Iterable[str]) -> Markup:
         """Return the attributes of an element that shows a step with the same result on several hosts."""
-        return self.events({**step, "host": host} for host in hosts)
+        return self.events(replace(step, host=host) for host in hosts)
 
     def section(self, section: SectionHistory) -> Markup:
         return _format_attributes(self._sections[id(section)])
@@ -66,7 +70,7 @@ class Filtering:
             section.outcome,
         )
 
-    def _collect_positions(self, events: Iterable[Entry]) -> Reach:
+    def _collect_positions(self, events: Iterable[TypedEvent]) -> Reach:
         """Return the positions of the hosts that have any of these events, a change, and a failure."""
         reach = _create_empty_reach()
         for event in events:
@@ -76,16 +80,17 @@ class Filtering:
                 reach[kind].update(places)
         return reach
 
-    def _list_places(self, event: Entry) -> list[str]:
+    def _list_places(self, event: TypedEvent) -> list[str]:
         """Return the host or service of a step, and the machines that it concerns; none for a check or a gate."""
-        return [event["host"], *self._history.machines_of(event)] if event["event"] == "step" else []
+        return [event.host, *self._history.machines_of(event)] if isinstance(event, StepEvent) else []
 
 
-def _list_commands(section: SectionHistory) -> list[Entry]:
+def _list_commands(section: SectionHistory) -> list[StepEvent]:
     """Return the scripts outside steps, such as the operator's own, as steps on their hosts."""
     return [
-        {"event": "step", "host": script.host, "step": script.step}
-        | {"status": Status.OK if script.step == OWN_READING else Status.CHANGED}
+        StepEvent(
+            host=script.host, step=script.step, status=Status.OK if script.step == OWN_READING else Status.CHANGED
+        )
         for script in section.executions.unclaimed
     ]
 

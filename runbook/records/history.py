@@ -14,6 +14,23 @@ from typing import Any
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode, Status, Verdict
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    ActiveCheckEvent,
+    ChangeStarted,
+    ChapterFinished,
+    ChapterStarted,
+    CheckEvent,
+    ExpectedGate,
+    GateEvent,
+    NoteEvent,
+    SectionFinished,
+    SectionSkipped,
+    SectionStarted,
+    StepEvent,
+    Stopped,
+    TypedEvent,
+    decode,
+)
 from runbook.records import reruns, upgrade
 from runbook.records.journal import Entry
 from runbook.records.machines import Machines
@@ -380,7 +397,7 @@ class History:
     def hosts(self) -> list[str]:
         return [host["name"] for host in self.opened["parameters"]["hosts"]]
 
-    def machines_of(self, step: Entry) -> Sequence[str]:
+    def machines_of(self, step: StepEvent) -> Sequence[str]:
         """Return the machines that a step concerns. Most steps of a service, such as an app, concern none."""
         if self._machines is None:
             self._machines = Machines.of(self.opened["parameters"])
@@ -415,16 +432,16 @@ class History:
             if len(counted) < len(chapter.sections):
                 identities = set(map(id, counted))
                 redone += [section for section in chapter.sections if id(section) not in identities]
-        steps = Counter(Status(step["status"]) for section in sections for step in section.steps)
-        steps[Status.CHANGED] += sum(step["status"] == Status.CHANGED for part in redone for step in part.steps)
+        steps = Counter(step.status for section in sections for step in section.steps)
+        steps[Status.CHANGED] += sum(step.status == Status.CHANGED for part in redone for step in part.steps)
         checked = [*sections]
         if self.traits.settles_reruns:
             checked += [part for run in self.chapters if run.superseded and run.has_changed for part in run.counted]
-        checks = Counter(outcomes.verdict(check) for section in checked for check in section.checks)
+        checks = Counter(check.verdict for section in checked for check in section.checks)
         rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}
         rare["unknown"] = sum(len(section.unknown) for section in sections)
         if self.traits.counts_rollbacks and (undone := find_undone(self.sections)):
-            rare["rolled_back"] = len({id(step) for step, _ in undone if step["status"] == Status.CHANGED})
+            rare["rolled_back"] = len({id(step) for step, _ in undone if step.status == Status.CHANGED})
             steps[Status.CHANGED] -= rare["rolled_back"] + len(undone)
         differing = {"would_change": steps[Status.WOULD_CHANGE]}
         if self.traits.marks_uncertain_steps and self.mode is Mode.PLAN:
@@ -463,13 +480,52 @@ class History:
         """Update this history, or one of its chapters or sections, with one journal entry."""
         self.started = self.started or entry["time"]
         self.finished = entry["time"]
+        match event := decode(entry):
+            case StepEvent() | CheckEvent() | GateEvent() | ExpectedGate() | ChangeStarted() | ActiveCheckEvent():
+                self._find_or_begin_section(event).add(event)
+            case NoteEvent():
+                upgrade.remove_outdated_note(self.notes, event.text)
+                self.notes.append(event.text)
+                self.note_levels[event.text] = event.level
+                self.earlier_notes.discard(event.text)
+            case SectionStarted():
+                chapter = self._find_or_begin_chapter(event)
+                section = SectionHistory(event.section or "", event.title, chapter.mode, started=event.time)
+                section.attempt, section.call = chapter.attempt, event.call
+                chapter.sections.append(section)
+            case SectionFinished():
+                section = self._find_or_begin_section(event)
+                section.outcome, section.error, section.seconds = Outcome(event.outcome), event.error, event.seconds
+                section.failure, section.drift = event.failure, event.drift
+            case SectionSkipped(outside=True):
+                chapter = self._find_or_begin_chapter(event)
+                chapter.not_run = [*(chapter.not_run or ()), event.section or ""]
+            case ChapterStarted():
+                for chapter in self.chapters:
+                    chapter.superseded |= chapter.number == event.chapter and event.again
+                self._begin_chapter(ChapterHistory(event.chapter, event.title, Mode(event.mode), started=entry))
+                self._add_reason(event.reason)
+            case ChapterFinished():
+                chapter = self._find_or_begin_chapter(event)
+                chapter.outcome, chapter.finished = Outcome(event.outcome), True
+                chapter.reason, chapter.seconds = event.reason, event.seconds
+                if event.not_run is not None:
+                    chapter.not_run = event.not_run
+                chapter.set_interruption(event.interruption)
+            case Stopped():
+                self.stopped, self._is_signalled = event.reason, event.interrupted
+            case _:
+                self._add_untyped_entry(entry, event)
+
+    def _add_untyped_entry(self, entry: Entry, place: TypedEvent) -> None:
+        """Add an entry that only this class reads, or whose content has a reader of its own."""
         match entry["event"]:
-            case "step" | "check" | "gate" | "gate_expected" | "change_started" | "active_check":  # the most frequent
-                self._find_or_begin_section(entry).add(entry)
             case "would_send" | "sent" | "returned":
                 if "text" in entry:
                     self.scripts[entry["script"]] = entry["text"]
-                self._find_or_begin_section(entry).add({**entry, "text": self.scripts.get(entry["script"], "")})
+                self._find_or_begin_section(place).executions.add(
+                    {**entry, "text": self.scripts.get(entry["script"], "")}
+                )
             case "record_opened":
                 self.first_entry = entry
                 self.opened = {name: entry[name] for name in OPENED}
@@ -504,20 +560,13 @@ class History:
             case "rollback":
                 self.rolled_back_in = len(self.attempts)
             case "standing":
-                self._find_or_begin_chapter(entry).standing = entry["lines"]
+                self._find_or_begin_chapter(place).standing = entry["lines"]
             case "chosen":
                 self.choices.setdefault(entry["chapter"], {})[entry["name"]] = entry["value"]
             case "record_closed":
                 self.closed = True
-            case "stopped":
-                self.stopped, self._is_signalled = entry["reason"], entry.get("interrupted", False)
             case "interrupted":
-                self._find_or_begin_chapter(entry).set_interruption(entry["reason"])
-            case "note":
-                upgrade.remove_outdated_note(self.notes, entry["text"])
-                self.notes.append(entry["text"])
-                self.note_levels[entry["text"]] = entry.get("level", "note")
-                self.earlier_notes.discard(entry["text"])
+                self._find_or_begin_chapter(place).set_interruption(entry["reason"])
             case "output_cut":
                 size = f"{entry['characters']} characters" if "characters" in entry else f"{entry['bytes']} bytes"
                 self.notes.append(f"{entry['messages']} messages ({size}) of a cell's output were cut")
@@ -525,33 +574,6 @@ class History:
                 self.notes.append(f"line {entry['line']} of the journal was torn, as a power loss does")
             case "versions":
                 self.versions.setdefault(entry["host"], {}).update(entry["versions"])
-            case "chapter_started":
-                for chapter in self.chapters:
-                    chapter.superseded |= chapter.number == entry["chapter"] and entry.get("again", False)
-                self._begin_chapter(
-                    ChapterHistory(entry["chapter"], entry["title"], Mode(entry["mode"]), started=entry)
-                )
-                self._add_reason(entry.get("reason"))
-            case "chapter_finished":
-                chapter = self._find_or_begin_chapter(entry)
-                chapter.outcome, chapter.finished = Outcome(entry["outcome"]), True
-                chapter.reason, chapter.seconds = entry.get("reason"), entry.get("seconds")
-                chapter.not_run = entry.get("not_run", chapter.not_run)
-                chapter.set_interruption(entry.get("interruption"))
-            case "section_skipped" if entry["outside"]:
-                chapter = self._find_or_begin_chapter(entry)
-                chapter.not_run = [*(chapter.not_run or ()), entry["section"]]
-            case "section_started":
-                chapter = self._find_or_begin_chapter(entry)
-                section = SectionHistory(entry["section"] or "", entry["title"], chapter.mode, started=entry["time"])
-                section.attempt, section.call = chapter.attempt, entry.get("call", "")
-                chapter.sections.append(section)
-            case "section_finished":
-                section = self._find_or_begin_section(entry)
-                section.outcome, section.error = Outcome(entry["outcome"]), entry.get("error")
-                section.seconds = entry["seconds"]
-                section.failure = entry.get("failure", {})
-                section.drift = entry.get("drift")
 
     def _begin_attempt(self, number: int, entry: Entry) -> None:
         """Append an attempt, and store the reason, the parameter source and the choices in its first entry."""
@@ -600,17 +622,17 @@ class History:
         self.parameter_sources[len(self.attempts)] = started["parameter_source"]
         self._machines = None
 
-    def _find_or_begin_chapter(self, entry: Entry) -> ChapterHistory:
-        """Return the run that an entry names, else its chapter's last run in this attempt. Add one if there is none."""
+    def _find_or_begin_chapter(self, event: TypedEvent) -> ChapterHistory:
+        """Return the run that an event names, else its chapter's last run in this attempt. Add one if there is none."""
         for chapter in reversed(self.chapters):
-            is_named = chapter.number == entry["chapter"] and entry.get("run", chapter.run) == chapter.run
+            is_named = chapter.number == event.chapter and event.stored.get("run", chapter.run) == chapter.run
             if is_named and chapter.attempt == (len(self.attempts) or 1):
                 return chapter
-        return self._begin_chapter(ChapterHistory(entry["chapter"], entry.get("title", "")))
+        return self._begin_chapter(ChapterHistory(event.chapter, event.stored.get("title", "")))
 
-    def _find_or_begin_section(self, entry: Entry) -> SectionHistory:
-        """Return the section to which an entry belongs. Append an untitled one for an entry between sections."""
-        chapter, number = self._find_or_begin_chapter(entry), entry["section"] or ""
+    def _find_or_begin_section(self, event: TypedEvent) -> SectionHistory:
+        """Return the section to which an event belongs. Append an untitled one for an event between sections."""
+        chapter, number = self._find_or_begin_chapter(event), event.section or ""
         last = chapter.sections[-1] if chapter.sections else None
         is_ended_cell = last is not None and not last.number and last.seconds is not None
         if last is None or is_ended_cell or (last.number, last.attempt) != (number, chapter.attempt):

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from runbook.engine.modes import Status
+from runbook.engine.typed_events import GateEvent
 from runbook.hosts.executions.execution import OWN_READING, ExecutionStage
 from runbook.records.briefing.approvals import approval_of
 from runbook.records.effect import Fate, Motive, NetEffect
@@ -47,13 +48,15 @@ class ChangingRun:
     parameters: str
     parameter_source: Entry | None
     plan: str | None
-    approvals: list[Entry] = field(default_factory=list)
+    approvals: list[GateEvent] = field(default_factory=list)
     changes: list[HostChange] = field(default_factory=list)
     reason: str | None = None
 
     def row(self) -> dict[str, Any]:
         """Return the attempt and its changes as JSON values."""
-        return asdict(self)
+        fields = ("name", "time", "by", "second", "how", "reason")
+        approvals = [{name: gate.stored.get(name) for name in fields} for gate in self.approvals]
+        return asdict(replace(self, approvals=[])) | {"approvals": approvals}
 
     def lines(self) -> Iterator[Line]:
         """Yield the lines with the attempt's operator, reason, parameters and approvals, then one for each change."""
@@ -65,7 +68,7 @@ class ChangingRun:
         yield Line(f"parameters: {self.parameters}", 1)
         if self.plan:
             yield Line(f"reviewed plan: {self.plan}", 1)
-        for text in dict.fromkeys(f"{gate['name']}: approved by {approval_of(gate)}" for gate in self.approvals):
+        for text in dict.fromkeys(f"{gate.name}: approved by {approval_of(gate)}" for gate in self.approvals):
             yield Line(text, 1)
         for change in self.changes:
             moment = f"{datetime.fromisoformat(change.time):%Y-%m-%d %H:%M:%S}"
@@ -119,11 +122,10 @@ class ChangeFilter:
         if not changes:
             return
         run.changes += changes
-        for gate in (gate for section in sections for gate in section.gates if gate["answer"] == "approved"):
-            machines = set(gate.get("hosts") or ()).intersection(history.hosts)
+        for gate in (gate for section in sections for gate in section.gates if gate.is_approved):
+            machines = set(gate.hosts or ()).intersection(history.hosts)
             if not (self.hosts and machines) or machines.intersection(self.hosts):
-                fields = ("name", "time", "by", "second", "how", "reason")
-                run.approvals.append({name: gate.get(name) for name in fields})
+                run.approvals.append(gate)
 
     def _is_selected(self, change: HostChange) -> bool:
         """Return whether a change lies in the period, and concerns one of `hosts` if any are given."""
@@ -149,17 +151,17 @@ def _build_empty_run(history: History, attempt: Attempt) -> ChangingRun:
 def _list_section_changes(history: History, section: SectionHistory, fates: Mapping[int, Fate]) -> Iterator[HostChange]:
     """Yield a section's changes, including those that failed midway or have no result, and scripts outside steps."""
     for step in section.steps:
-        has_failed = step["status"] in (Status.FAILED, Status.UNREACHABLE)
-        was_begun = bool(step.get("attempted") or section.executions_of(step, [step["host"]]))
-        if step["status"] == Status.CHANGED or (has_failed and was_begun):
-            hosts = tuple(history.machines_of(step) or [step["host"]])
-            texts = (step["step"], step["status"], step.get("summary", ""))
-            values = tuple(changed_rows(step.get("diff", "")))
-            yield HostChange(step["time"], section.number, hosts, *texts, values, fates.get(id(step), Fate.STANDS))
+        has_failed = step.status in (Status.FAILED, Status.UNREACHABLE)
+        was_begun = bool(step.attempted or section.executions_of(step, [step.host]))
+        if step.status == Status.CHANGED or (has_failed and was_begun):
+            hosts = tuple(history.machines_of(step) or [step.host])
+            texts = (step.step, step.status, step.summary)
+            values = tuple(changed_rows(step.diff))
+            yield HostChange(step.time, section.number, hosts, *texts, values, fates.get(id(step), Fate.STANDS))
     unfinished = section.unknown
-    for host, label in unfinished:
-        hosts = tuple(history.machines_of({"host": host, "step": label}) or [host])
-        yield HostChange(section.begun_at[host, label], section.number, hosts, label, UNKNOWN, "")
+    for step in section.unknown_steps:
+        hosts = tuple(history.machines_of(step) or [step.host])
+        yield HostChange(step.time, section.number, hosts, step.step, UNKNOWN, "")
     for execution in section.executions.unclaimed:
         is_on_host = execution.host in history.hosts and execution.stage in (ExecutionStage.SENT, ExecutionStage.ENDED)
         if is_on_host and execution.step != OWN_READING and (execution.host, execution.step) not in unfinished:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 from runbook.records.history import ChapterHistory, History
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 
 
@@ -27,10 +29,10 @@ class Links:
         """Return the id of a run of a chapter or of a section."""
         return self._ids[id(part)]
 
-    def of_step(self, section: SectionHistory, step: Entry) -> str:
+    def of_step(self, section: SectionHistory, step: StepEvent) -> str:
         """Return the id that the steps of a section share if they have the same label and status."""
         numbers = self._steps.get(id(section))
         if numbers is None:
-            kinds = dict.fromkeys((entry["step"], entry["status"]) for entry in section.steps)
+            kinds = dict.fromkeys((other.step, other.status) for other in section.steps)
             numbers = self._steps[id(section)] = {kind: number for number, kind in enumerate(kinds, 1)}
-        return f"{self.of(section)}-step-{numbers[step['step'], step['status']]}"
+        return f"{self.of(section)}-step-{numbers[step.step, step.status]}"

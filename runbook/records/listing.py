@@ -15,7 +15,7 @@ from runbook._util.decoding import from_json
 from runbook._util.numbering import is_chapter_number
 from runbook.engine.modes import DIFFERING, Mode, Status
 from runbook.engine.outcomes import INTERRUPTED, Outcome
-from runbook.engine.undone import subject_of
+from runbook.engine.undone import subject_of_label
 from runbook.errors import RecordError
 from runbook.records import files, journal, record, record_json
 from runbook.records.history import History
@@ -164,11 +164,11 @@ def _list_standing_changes(directory: Path, content: _ListedRecord) -> tuple[str
     sections = (section for chapter in content.chapters for section in chapter.sections)
     steps = [step for section in sections for step in section.steps if step.status == Status.CHANGED]
     labels = [step.step for step in steps]
-    if len({(step.host, subject_of({"step": step.step})) for step in steps}) < len(steps):
+    if len({(step.host, subject_of_label(step.step)) for step in steps}) < len(steps):
         from runbook.records.effect import NetEffect  # imports pydantic, which most lists do without
 
         with suppress(RecordError):  # `record verify` reports a damaged journal
-            labels = [change.step["step"] for change in NetEffect.of(record.history_of(directory)).standing]
+            labels = [change.step.step for change in NetEffect.of(record.history_of(directory)).standing]
     return tuple(dict.fromkeys(labels))
 
 
@@ -271,10 +271,10 @@ def on_hosts(row: RecordRow, history: History, hosts: Collection[str]) -> Record
     drift = 0
     for chapter in history.chapters:
         chapter_statuses = [
-            step["status"]
+            step.status
             for section in chapter.sections
             for step in section.steps
-            if any(name in hosts for name in (step["host"], *history.machines_of(step)))
+            if any(name in hosts for name in (step.host, *history.machines_of(step)))
         ]
         statuses.update(chapter_statuses)
         if _counts_drift(chapter.number, chapter.mode, chapter.superseded):

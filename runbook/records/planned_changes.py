@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from runbook.engine.modes import Status
-from runbook.records.journal import Entry
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 
 
-def count_changes(steps: Iterable[Entry]) -> dict[str, int]:
+def count_changes(steps: Iterable[StepEvent]) -> dict[str, int]:
     """Divide the `step` events with the status `would change`, given in the order of the apply, into three numbers.
 
     A plan changes nothing, so a section that needs the change of an earlier one finds the same difference again. The
@@ -21,12 +23,12 @@ def count_changes(steps: Iterable[Entry]) -> dict[str, int]:
     counts = {"would_change": 0, "may_change": 0, "repeated": 0}
     listed: set[tuple[str, str, str]] = set()
     for step in steps:
-        if step["status"] != Status.WOULD_CHANGE:
+        if step.status != Status.WOULD_CHANGE:
             continue
-        change = step["host"], step["step"], step.get("diff", "")
+        change = step.host, step.step, step.diff
         if change in listed:
             counts["repeated"] += 1
-        elif step.get("uncertain"):
+        elif step.uncertain:
             counts["may_change"] += 1
         else:
             counts["would_change"] += 1

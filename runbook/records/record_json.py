@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import Any
 
 from runbook._util.hashing import sha256
-from runbook.engine.modes import Verdict
-from runbook.engine.outcomes import verdict
+from runbook.engine.typed_events import (
+    CheckEvent,
+    TypedEvent,
+)
 from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import NO_END, UNKNOWN, Attempt, ChapterHistory, History
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, expected_gates, list_active_checks
 
 WORDS: Mapping[int, Mapping[str, str]] = {
@@ -20,6 +21,7 @@ WORDS: Mapping[int, Mapping[str, str]] = {
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 
+STEP = ("host", "machines", "step", "status", "summary")
 GATE = ("name", "answer", "by", "how", "reason", "hosts", "plan", "covers")
 """Fields of a gate: the answer, by whom and how, and the SHA-256 of the plan for which it was asked."""
 EXPECTED = ("chapter", "section", "name", "question", "hosts", "plan", "outage")
@@ -79,9 +81,10 @@ def seal(data: bytes) -> bytes:
 def _build_format_4_fields(history: History) -> dict[str, Any]:
     """Return the scope and, where the record has them, its plan, retried record, expected gates and tests."""
     sections = history.current_sections if history.format >= 9 else history.sections
-    expected = [{name: gate.get(name) for name in EXPECTED} for gate in expected_gates(sections)]
+    expected = [{name: gate.stored.get(name) for name in EXPECTED} for gate in expected_gates(sections)]
     optional = {"plan": history.inputs["plan"], "retried": history.inputs["retried"], "expected_gates": expected}
-    optional["active_checks"] = list_active_checks(history.sections)  # no record before format 8 has any
+    writes = list_active_checks(history.sections)  # no record before format 8 has any
+    optional["active_checks"] = [write.row() for write in writes]
     return {"scope": Coverage.of(history).row(), **{name: value for name, value in optional.items() if value}}
 
 
@@ -134,17 +137,19 @@ def _describe_section(section: SectionHistory, form: int) -> dict[str, Any]:
         "outcome": section.outcome,
         "error": section.error,
         "seconds": section.seconds,
-        "steps": [
-            {name: step[name] for name in ("host", "machines", "step", "status", "summary") if name in step}
-            for step in section.steps
-        ],
+        "steps": [_select(step, STEP) for step in section.steps],
         "checks": [_describe_check(check, words) for check in section.checks],
-        "gates": [{name: gate[name] for name in GATE if name in gate} for gate in section.gates],
+        "gates": [_select(gate, GATE) for gate in section.gates],
         **({"unknown": unknown} if unknown else {}),
         **({"commands": commands} if commands and form >= 9 else {}),
     }
 
 
-def _describe_check(check: Entry, words: Mapping[str, str]) -> dict[str, Any]:
-    skipped = {words.get("evaluated", "evaluated"): False} if verdict(check) is Verdict.NOT_EVALUATED else {}
-    return {"name": check["name"], "holds": check["holds"], **skipped}
+def _describe_check(check: CheckEvent, words: Mapping[str, str]) -> dict[str, Any]:
+    skipped = {words.get("evaluated", "evaluated"): False} if check.is_omitted else {}
+    return {"name": check.name, "holds": check.holds, **skipped}
+
+
+def _select(event: TypedEvent, names: Iterable[str]) -> dict[str, Any]:
+    """Return those of these fields that the journal has stored."""
+    return {name: event.stored[name] for name in names if name in event.stored}

@@ -14,9 +14,11 @@ from pathlib import Path
 
 from runbook._util.wording import FURTHER_GATES, first
 from runbook.engine import outcomes
-from runbook.engine.gates.cost import GateCost
 from runbook.engine.gates.cost_text import CostText
 from runbook.engine.modes import DIFFERING, Status
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 from runbook.hosts.executions.views import folded
 from runbook.records import templates
 from runbook.records.briefing.shown import ShownRecord
@@ -26,7 +28,6 @@ from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.filtering import Filtering
 from runbook.records.grouping import alike, is_notable
 from runbook.records.history import UNKNOWN, History
-from runbook.records.journal import Entry
 from runbook.records.links import Links
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.section_history import SectionHistory
@@ -60,7 +61,7 @@ def render(directory: Path, history: History) -> str:
         gates=list(chain.from_iterable(section.gates for section in history.sections)),
         coverage=Coverage.of(history),
         expected=expected_approvals(history.current_sections),
-        cost=lambda gate: CostText(rest="see the table").text(GateCost.recorded(gate)),
+        cost=lambda gate: CostText(rest="see the table").text(gate.cost),
         may_ask_again=may_ask_again,
         further_gates=FURTHER_GATES,
         unknown=UNKNOWN,
@@ -75,7 +76,6 @@ def render(directory: Path, history: History) -> str:
         totals=totals,
         names=lambda hosts: first(hosts, COLUMNS),
         diff_lines=diff_lines,
-        verdict=outcomes.verdict_text,
         verdicts=_count_verdicts(history),
         in_order=outcomes.in_order,
         flat=chain.from_iterable,
@@ -91,37 +91,37 @@ def _explain_placeholders(summary: Sequence[Line]) -> list[str]:
 def _count_verdicts(history: History) -> Counter[str]:
     """Count the checks of `History.counts` by their `verdict_text`."""
     sections = (section for chapter in history.chapters for section in chapter.counted)
-    return Counter(outcomes.verdict_text(check) for section in sections for check in section.checks)
+    return Counter(check.verdict_text for section in sections for check in section.checks)
 
 
-def changes(section: SectionHistory, order: Sequence[str]) -> list[tuple[Entry, list[str]]]:
+def changes(section: SectionHistory, order: Sequence[str]) -> list[tuple[StepEvent, list[str]]]:
     """Return each distinct change and failure of a section once, with the hosts on which it occurred."""
     return list(alike(filter(is_notable, section.steps), order))
 
 
 def _group_changes_by_id(
     section: SectionHistory, order: Sequence[str], links: Links
-) -> dict[str, list[tuple[Entry, list[str]]]]:
+) -> dict[str, list[tuple[StepEvent, list[str]]]]:
     """Group `changes` by their id, so that a link to a step leads to its results on all hosts."""
-    groups: dict[str, list[tuple[Entry, list[str]]]] = {}
+    groups: dict[str, list[tuple[StepEvent, list[str]]]] = {}
     for step, hosts in changes(section, order):
         groups.setdefault(links.of_step(section, step), []).append((step, hosts))
     return groups
 
 
-def status_table(steps: Iterable[Entry]) -> dict[str, dict[str, list[Entry]]]:
+def status_table(steps: Iterable[StepEvent]) -> dict[str, dict[str, list[StepEvent]]]:
     """Return steps by their name and then by host."""
-    table: dict[str, dict[str, list[Entry]]] = {}
+    table: dict[str, dict[str, list[StepEvent]]] = {}
     for step in steps:
-        table.setdefault(step["step"], {}).setdefault(step["host"], []).append(step)
+        table.setdefault(step.step, {}).setdefault(step.host, []).append(step)
     return table
 
 
-def totals(by_host: Mapping[str, Iterable[Entry]]) -> list[tuple[str, list[str]]]:
+def totals(by_host: Mapping[str, Iterable[StepEvent]]) -> list[tuple[str, list[str]]]:
     """Return the statuses of a step on many hosts, the worst first, each with its hosts."""
     hosts: dict[str, list[str]] = {}
     for host, steps in by_host.items():
         for step in steps:
-            hosts.setdefault(step["status"], []).append(host)
+            hosts.setdefault(step.status, []).append(host)
     worst = [Status.FAILED, Status.UNREACHABLE, Status.CHANGED, *DIFFERING, Status.SKIPPED, Status.OK]
     return sorted(hosts.items(), key=lambda item: worst.index(Status(item[0])))

@@ -9,6 +9,16 @@ from runbook._util.wording import plural
 from runbook.engine import outcomes
 from runbook.engine.modes import DOES_NOT_APPLY, Mode, Status, Verdict, WriteState
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    ActiveCheckEvent,
+    ChangeStarted,
+    CheckEvent,
+    ExpectedGate,
+    GateEvent,
+    ResultEvent,
+    StepEvent,
+    TypedEvent,
+)
 from runbook.hosts.executions.execution import OWN_COMMAND, Execution, ExecutionLog, ExecutionStage
 from runbook.records.grouping import result_of
 from runbook.records.journal import Entry
@@ -37,51 +47,60 @@ class SectionHistory:
     seconds: float | None = None
     started: str = ""
     attempt: int = 1
-    steps: list[Entry] = field(default_factory=list)
-    checks: list[Entry] = field(default_factory=list)
-    gates: list[Entry] = field(default_factory=list)
+    steps: list[StepEvent] = field(default_factory=list)
+    checks: list[CheckEvent] = field(default_factory=list)
+    gates: list[GateEvent] = field(default_factory=list)
     call: str = ""
-    expected: list[Entry] = field(default_factory=list)
+    expected: list[ExpectedGate] = field(default_factory=list)
     failure: Entry = field(default_factory=dict, kw_only=True)
     begun: set[str] = field(default_factory=set, kw_only=True)
     begun_at: dict[tuple[str, str], str] = field(default_factory=dict, kw_only=True, repr=False)
     executions: ExecutionLog = field(default_factory=ExecutionLog, kw_only=True, repr=False)
     is_interrupted: bool = field(default=False, kw_only=True)
-    active_checks: list[Entry] = field(default_factory=list, kw_only=True, repr=False)
+    active_checks: list[ActiveCheckEvent] = field(default_factory=list, kw_only=True, repr=False)
     _of_steps: dict[int, tuple[Execution, ...]] = field(default_factory=dict, repr=False, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
 
-    def add(self, event: Entry) -> None:
+    def add(self, event: TypedEvent) -> None:
         """Add the event of a step, a check, a gate, a change that begins, or its script; others are ignored."""
-        match event["event"]:
-            case "step":
-                subject = (event.get("host", ""), event.get("step", ""))
-                if executions := self.executions.claim(*subject):
+        match event:
+            case StepEvent():
+                if executions := self.executions.claim(event.host, event.step):
                     self._of_steps[len(self.steps)] = executions
                 self.steps.append(event)
-                self._awaited.pop(subject, None)
-            case "would_send" | "sent" | "returned":
-                self.executions.add(event)
-            case "check":
+                self._awaited.pop((event.host, event.step), None)
+            case CheckEvent():
                 self.checks.append(event)
-            case "gate":
+            case GateEvent():
                 self.gates.append(event)
-            case "active_check":
+            case ActiveCheckEvent():
                 self.active_checks.append(event)
-            case "gate_expected":
+            case ExpectedGate():
                 self.expected.append(event)
-            case "change_started":
-                self.begun.add(event["host"])
-                for label in event["steps"]:
-                    self._awaited[event["host"], label] = None
-                    self.begun_at[event["host"], label] = event.get("time", "")
+            case ChangeStarted():
+                self.begun.add(event.host)
+                for label in event.steps:
+                    self._awaited[event.host, label] = None
+                    self.begun_at[event.host, label] = event.time
+            case TypedEvent(stored={"event": "would_send" | "sent" | "returned"}):
+                self.executions.add(event.stored)
 
-    def executions_of(self, step: Entry, hosts: Collection[str]) -> list[Execution]:
+    @property
+    def results(self) -> list[ResultEvent]:
+        """Its steps, and then its checks."""
+        return [*self.steps, *self.checks]
+
+    @property
+    def refusals(self) -> list[GateEvent]:
+        """The gates that were not approved."""
+        return [gate for gate in self.gates if not gate.is_approved]
+
+    def executions_of(self, step: StepEvent, hosts: Collection[str]) -> list[Execution]:
         """Return the scripts and requests of the steps on these hosts that have the same result as `step`."""
         return [
             execution
             for position, executions in self._of_steps.items()
-            if self.steps[position]["host"] in hosts and result_of(self.steps[position]) == result_of(step)
+            if self.steps[position].host in hosts and result_of(self.steps[position]) == result_of(step)
             for execution in executions
         ]
 
@@ -98,7 +117,7 @@ class SectionHistory:
     @property
     def has_changed(self) -> bool:
         """Whether one of its steps has changed something."""
-        return any(step["status"] == Status.CHANGED for step in self.steps)
+        return any(step.status == Status.CHANGED for step in self.steps)
 
     @property
     def own_commands(self) -> list[Execution]:
@@ -114,38 +133,35 @@ class SectionHistory:
     @property
     def worst(self) -> Outcome:
         """The outcome that follows from its steps, checks and refused gates, whatever the section reported."""
-        refused = filter(outcomes.is_omitted, self.gates)
-        return outcomes.of_section((*self.steps, *self.checks, *refused), self.mode)
+        return outcomes.of_section((*self.results, *self.refusals), self.mode)
 
     @property
     def omissions(self) -> str:
         """What the section left out, such as `2 steps skipped, 1 check not evaluated`; empty if nothing."""
-        if not any(map(outcomes.is_omitted, (*self.steps, *self.checks, *self.gates))):  # most sections
+        if not self.refusals and not any(event.is_omitted for event in self.results):  # most sections
             return ""
-        applicable = [check for check in self.checks if outcomes.verdict_text(check) != DOES_NOT_APPLY]
-        inapplicable = [check for check in self.checks if outcomes.verdict_text(check) == DOES_NOT_APPLY]
-        kinds = (
+        applicable = [check for check in self.checks if check.verdict_text != DOES_NOT_APPLY]
+        inapplicable = [check for check in self.checks if check.verdict_text == DOES_NOT_APPLY]
+        kinds: tuple[tuple[Sequence[ResultEvent | GateEvent], str, str], ...] = (
             (self.steps, "step", "skipped"),
             (applicable, "check", "not evaluated"),
             (inapplicable, "check", DOES_NOT_APPLY if len(inapplicable) == 1 else "do not apply"),
             (self.gates, "gate", "refused"),
         )
-        counts = ((sum(map(outcomes.is_omitted, events)), noun, word) for events, noun, word in kinds)
+        counts = ((sum(event.is_omitted for event in events), noun, word) for events, noun, word in kinds)
         return ", ".join(f"{plural(count, noun)} {word}" for count, noun, word in counts if count)
 
     @property
-    def gaps(self) -> list[Entry]:
+    def gaps(self) -> list[ResultEvent]:
         """The steps and checks that it should have examined, and did not. After a refusal, the operator chose that."""
-        if any(map(outcomes.is_omitted, self.gates)):
+        if self.refusals:
             return []
-        return [event for event in (*self.steps, *self.checks) if outcomes.is_gap(event, self.mode)]
+        return [event for event in self.results if outcomes.is_gap(event, self.mode)]
 
     @property
     def reasons(self) -> list[str]:
         """Why the section left out steps and checks, each reason once."""
-        reasons = [step.get("summary", "") for step in self.steps if outcomes.is_omitted(step)]
-        reasons += [check.get("evidence", "") for check in self.checks if outcomes.is_omitted(check)]
-        return list(dict.fromkeys(filter(None, reasons)))
+        return list(dict.fromkeys(event.text for event in self.results if event.is_omitted and event.text))
 
     @property
     def outcome_text(self) -> str:
@@ -155,7 +171,7 @@ class SectionHistory:
         """
         if self.is_interrupted:
             return outcomes.INTERRUPTED
-        verdicts = set(map(outcomes.verdict_text, self.checks))
+        verdicts = {check.verdict_text for check in self.checks}
         if self.outcome is Outcome.NOT_EVALUATED and verdicts == {DOES_NOT_APPLY}:
             return DOES_NOT_APPLY
         if self.outcome is Outcome.OK and Verdict.FAILS in verdicts:
@@ -166,6 +182,14 @@ class SectionHistory:
     def unknown(self) -> list[tuple[str, str]]:
         """The host and label of each change that was started, and has no result because the section was cut short."""
         return [] if self.ended_well else list(self._awaited)
+
+    @property
+    def unknown_steps(self) -> list[StepEvent]:
+        """The `unknown` changes as steps that have not answered, with the times at which they began."""
+        return [
+            StepEvent(host=host, step=label, status=Status.UNREACHABLE, time=self.begun_at[host, label])
+            for host, label in self.unknown
+        ]
 
     def repeats(self, earlier: SectionHistory) -> bool:
         """Return whether this is another run of the same call. Records before format 4 know only number and title."""
@@ -202,40 +226,42 @@ class SectionHistory:
         return self._prefix_section_number([f"{outcome}: {line}" for line in lines])
 
     def _describe_events(self, outcome: Outcome, hosts: Sequence[str]) -> list[str]:
-        events = [event for event in (*self.steps, *self.checks) if outcomes.of_event(event, self.mode) is outcome]
+        events = [event for event in self.results if outcomes.of_event(event, self.mode) is outcome]
         return outcomes.describe_all(events, hosts) if events else []
 
     def _prefix_section_number(self, lines: Iterable[str]) -> list[str]:
         return [f"section {self.number}: {line}" if self.number else line for line in lines]
 
 
-def expected_gates(sections: Iterable[SectionHistory]) -> list[Entry]:
+def expected_gates(sections: Iterable[SectionHistory]) -> list[ExpectedGate]:
     """Return the gates that the plan in these sections foresees: outages first, otherwise in order, and each once."""
-    gates: list[Entry] = []
+    gates: list[ExpectedGate] = []
     seen: set[tuple[str, str]] = set()
     for gate in (gate for section in sections for gate in section.expected):
-        consequences = {(gate["chapter"], part) for part in gate.get("consequences", [gate["plan"]])}
+        consequences = {
+            (gate.chapter, part) for part in (gate.consequences if "consequences" in gate.stored else [gate.plan])
+        }
         if not consequences <= seen:  # a plan repeats a change in later sections that depend on it
             gates.append(gate)
             seen |= consequences
-    return sorted(gates, key=lambda gate: not gate.get("outage"))
+    return sorted(gates, key=lambda gate: not gate.outage)
 
 
-def describe_gate(gate: Entry) -> str:
+def describe_gate(gate: ExpectedGate) -> str:
     """Return one of the `expected_gates` as a line: its name, its section, whether it is an outage, its question."""
-    outage = ", OUTAGE" if gate["outage"] else ""
-    approvers = f", {gate['approvers']} approvers" if "approvers" in gate else ""
-    return f"{gate['name']} in {gate['section']}{outage}{approvers}: {gate['question']}"
+    outage = ", OUTAGE" if gate.outage else ""
+    approvers = f", {gate.approvers} approvers" if gate.approvers > 1 else ""
+    return f"{gate.name} in {gate.section}{outage}{approvers}: {gate.question}"
 
 
-def list_active_checks(sections: Iterable[SectionHistory]) -> list[Entry]:
+def list_active_checks(sections: Iterable[SectionHistory]) -> list[ActiveCheckEvent]:
     """Return each write of these sections' active checks once, in the furthest `state` that it has reached."""
     order = list(WriteState)
-    furthest: dict[str, Entry] = {}
+    furthest: dict[str, ActiveCheckEvent] = {}
     for event in (event for section in sections for event in section.active_checks):
-        earlier = furthest.get(event["text"], event)
-        furthest[event["text"]] = max(earlier, event, key=lambda entry: order.index(entry["state"]))
-    return [{name: event[name] for name in ("service", "subject", "text", "state")} for event in furthest.values()]
+        earlier = furthest.get(event.text, event)
+        furthest[event.text] = max(earlier, event, key=lambda write: order.index(write.state))
+    return list(furthest.values())
 
 
 def describe_active_checks(sections: Iterable[SectionHistory]) -> list[str]:
@@ -248,7 +274,7 @@ def describe_active_checks(sections: Iterable[SectionHistory]) -> list[str]:
     checks = list_active_checks(sections)
     lines = []
     for state, heading in headings.items():
-        if texts := [check["text"] for check in checks if check["state"] == state]:
+        if texts := [check.text for check in checks if check.state == state]:
             lines.append(f"{heading}: {'; '.join(texts)}")
     return lines
 

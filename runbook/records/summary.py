@@ -16,11 +16,13 @@ from rich.text import Text
 from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 from runbook.engine.undone import UndoneChanges
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import ChapterHistory
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, describe_active_checks
 from runbook.views.cells import to_typed
 from runbook.views.frames import pd
@@ -43,7 +45,7 @@ class Summary:
     read_only: Sequence[str] = ()
     commands: Sequence[str] = ()
     earlier: Sequence[SectionHistory] = ()
-    steps: Sequence[Entry] = ()
+    steps: Sequence[StepEvent] = ()
     warnings: Sequence[str] = ()
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
@@ -139,6 +141,6 @@ def _format_outcome(section: SectionHistory) -> str:
 
 def _format_counts(section: SectionHistory, words: Mapping[int, str]) -> tuple[str, str]:
     """Describe the steps by status and the checks by verdict: `1 changed, 2 ok` and `2 of 3 hold, 1 not evaluated`."""
-    steps = Counter(words.get(id(step), step["status"]) for step in section.steps)
-    checks = outcomes.describe_checks(map(outcomes.verdict_text, section.checks))
+    steps = Counter(words.get(id(step), step.status) for step in section.steps)
+    checks = outcomes.describe_checks(check.verdict_text for check in section.checks)
     return ", ".join(f"{count} {status}" for status, count in steps.items()), checks

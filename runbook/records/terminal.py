@@ -9,13 +9,17 @@ from typing import Any, NamedTuple
 from rich.text import Text
 
 from runbook._util.wording import duration, first
-from runbook.engine import outcomes
+from runbook.engine.typed_events import (
+    CheckEvent,
+    GateEvent,
+    StepEvent,
+    TypedEvent,
+)
 from runbook.hosts.executions import views as execution_views
 from runbook.hosts.executions.execution import Execution
 from runbook.records.coverage import Coverage
 from runbook.records.grouping import alike, kind_of
 from runbook.records.history import UNKNOWN, History
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.views.marks import MARKS
 from runbook.views.values import diff_lines
@@ -37,19 +41,19 @@ class Selection:
     changed: bool = False
     failed: bool = False
     scripts: bool = False
-    machines: Callable[[Entry], Sequence[str]] = field(default=lambda step: (), compare=False, repr=False)
+    machines: Callable[[StepEvent], Sequence[str]] = field(default=lambda step: (), compare=False, repr=False)
 
-    def includes(self, event: Entry, section: SectionHistory) -> bool:
+    def includes(self, event: TypedEvent, section: SectionHistory) -> bool:
         """Return whether a step, check or gate is shown. Checks and gates concern all hosts."""
-        if event["event"] == "step" and not self._is_on_selected_host(event):
+        if isinstance(event, StepEvent) and not self._is_on_selected_host(event):
             return False
         if not (self.changed or self.failed):
             return True
         kind = kind_of(event, section.mode)
         return (self.changed and kind == "changed") or (self.failed and kind == "failed")
 
-    def _is_on_selected_host(self, step: Entry) -> bool:
-        return self._has_host(step["host"]) or any(map(self._has_host, self.machines(step)))
+    def _is_on_selected_host(self, step: StepEvent) -> bool:
+        return self._has_host(step.host) or any(map(self._has_host, self.machines(step)))
 
     def _has_host(self, host: str) -> bool:
         if isinstance(self.host, tuple):
@@ -58,13 +62,10 @@ class Selection:
 
     def of(self, section: SectionHistory) -> SelectedEvents | None:
         """Return the selected events of a section; None if the section itself is left out."""
-        steps, checks, gates = (
-            [event for event in events if self.includes(event, section)]
-            for events in (section.steps, section.checks, section.gates)
-        )
-        unknown = [
-            (host, label) for host, label in section.unknown if self._is_on_selected_host({"host": host, "step": label})
-        ]
+        steps = [step for step in section.steps if self.includes(step, section)]
+        checks = [check for check in section.checks if self.includes(check, section)]
+        gates = [gate for gate in section.gates if self.includes(gate, section)]
+        unknown = [(step.host, step.step) for step in section.unknown_steps if self._is_on_selected_host(step)]
         is_whole = replace(self, scripts=False) == Selection()
         if steps or checks or gates or unknown or is_whole or self.other_executions(section):
             return SelectedEvents(steps, checks, gates, unknown)
@@ -81,9 +82,9 @@ class Selection:
 class SelectedEvents(NamedTuple):
     """Entries of the journal. `unknown`: host and step of each change that was started and has no result."""
 
-    steps: list[Entry]
-    checks: list[Entry]
-    gates: list[Entry]
+    steps: list[StepEvent]
+    checks: list[CheckEvent]
+    gates: list[GateEvent]
     unknown: list[tuple[str, str]]
 
 
@@ -121,7 +122,7 @@ def _list_script_rows(
     section: SectionHistory, selected: SelectedEvents, selection: Selection
 ) -> list[dict[str, object]]:
     """Return JSON rows for the scripts and requests of the selected steps, and for those outside any step."""
-    shown = [execution for step in selected.steps for execution in section.executions_of(step, [step["host"]])]
+    shown = [execution for step in selected.steps for execution in section.executions_of(step, [step.host])]
     identities = set(map(id, (*shown, *selection.other_executions(section))))
     return [execution.row() for execution in section.executions.all if id(execution) in identities]
 
@@ -179,10 +180,10 @@ def _format_section(section: SectionHistory, selection: Selection, order: Sequen
     title += f", attempt {section.attempt}" if section.attempt > 1 else ""
     yield Text("  ") + _format_heading(title, section.outcome_text, section.seconds)
     for step, hosts in alike(steps, order):
-        summary = f": {step['summary']}".replace("\n", f"\n{' ' * 8}") if step.get("summary") else ""
+        summary = f": {step.summary}".replace("\n", f"\n{' ' * 8}") if step.summary else ""
         where = (f" ({first(hosts, HOSTS)})", "dim")
-        yield Text.assemble("    ", _format_status(step["status"]), f" {step['step']}{summary}", where)
-        for kind, line in diff_lines(step.get("diff", "")):
+        yield Text.assemble("    ", _format_status(step.status), f" {step.step}{summary}", where)
+        for kind, line in diff_lines(step.diff):
             yield Text(f"        {line}", DIFF_STYLES[kind])
         if selection.scripts:
             yield from _format_scripts(section.executions_of(step, hosts), 8)
@@ -190,14 +191,12 @@ def _format_section(section: SectionHistory, selection: Selection, order: Sequen
     for host, label in unknown:
         yield Text.assemble("    ", (f"? {UNKNOWN}", "bold red"), f" {label}", (f" ({host})", "dim"))
     for check in checks:
-        yield Text.assemble("    ", _format_status(outcomes.verdict_text(check)), f" {check['name']}")
-        yield _indent_text(check["evidence"], 8)
+        yield Text.assemble("    ", _format_status(check.verdict_text), f" {check.name}")
+        yield _indent_text(check.evidence, 8)
     for gate in gates:
-        reason = f": {gate['reason']}" if gate.get("reason") else ""
-        answer = (
-            f"{gate['answer']} by {gate['by']}" if gate["by"] else f"{gate['answer']}, because no one could be asked"
-        )
-        yield Text(f"    gate {gate['name']} {answer}{reason}")
+        reason = f": {gate.reason}" if gate.reason else ""
+        answer = f"{gate.answer} by {gate.by}" if gate.by else f"{gate.answer}, because no one could be asked"
+        yield Text(f"    gate {gate.name} {answer}{reason}")
 
 
 def _format_scripts(executions: Iterable[Execution], width: int, *, with_steps: bool = False) -> Iterator[Text]:

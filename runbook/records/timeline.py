@@ -94,16 +94,16 @@ def _build_bars(section: SectionHistory) -> Iterator[tuple[_Bar, str]]:
     """
     last: dict[str, _Bar] = {}
     for step in section.steps:
-        ended = datetime.fromisoformat(step["time"]).timestamp()
-        began = ended - step["seconds"]
-        bar = last.get(step["host"])
+        ended = datetime.fromisoformat(step.time).timestamp()
+        began = ended - step.seconds
+        bar = last.get(step.host)
         if bar is not None:
             began = min(max(began, bar.ended), ended)
-        if bar is not None and bar.status == step["status"] and began <= bar.ended:
+        if bar is not None and bar.status == step.status and began <= bar.ended:
             bar.ended, bar.steps = ended, bar.steps + 1
             continue
-        last[step["host"]] = _Bar(section.number, step["status"], began, ended)
-        yield last[step["host"]], step["host"]
+        last[step.host] = _Bar(section.number, step.status, began, ended)
+        yield last[step.host], step.host
 
 
 def _format_bar_title(bar: _Bar) -> str:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from runbook.engine.typed_events import StepEvent
 from runbook.engine.undone import ROLLBACK, pair_with_rollbacks
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 
 
-def find_undone(sections: Iterable[SectionHistory]) -> list[tuple[Entry, Entry]]:
+def find_undone(sections: Iterable[SectionHistory]) -> list[tuple[StepEvent, StepEvent]]:
     """Return each changed or failed step of these sections that a rollback took back, with that rollback's step."""
     placed = [(id(section), step) for section in sections for step in section.steps]
-    if not any(step["step"].startswith(ROLLBACK) for _, step in placed):
+    if not any(step.step.startswith(ROLLBACK) for _, step in placed):
         return []
-    return pair_with_rollbacks(sorted(placed, key=lambda pair: pair[1].get("time", "")))
+    return pair_with_rollbacks(sorted(placed, key=lambda pair: pair[1].time))

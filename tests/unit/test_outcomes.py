@@ -11,10 +11,11 @@ from hypothesis import strategies as st
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode, Verdict
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import CheckEvent, GateEvent, StepEvent
 
 
-def step(status: str, host: str = "node1", **more: str) -> dict[str, str]:
-    return {"event": "step", "host": host, "step": "file /etc/conf", "status": status, **more}
+def step(status: str, host: str = "node1", **more: str) -> StepEvent:
+    return StepEvent.of({"host": host, "step": "file /etc/conf", "status": status, **more})
 
 
 @pytest.mark.parametrize(
@@ -38,7 +39,7 @@ def test_outcome_of_a_step(status: str, mode: Mode, outcome: Outcome) -> None:
     [(True, True, set()), (False, True, {Mode.APPLY, Mode.VERIFY}), (False, False, set())],
 )
 def test_outcome_of_a_check(holds: bool, evaluated: bool, failing: set[Mode]) -> None:
-    event = {"event": "check", "holds": holds, "evaluated": evaluated}
+    event = CheckEvent(name="a", holds=holds, evaluated=evaluated)
     assert {mode for mode in Mode if outcomes.of_event(event, mode) is Outcome.FAILED} == failing
 
 
@@ -52,14 +53,14 @@ def test_outcome_of_a_check(holds: bool, evaluated: bool, failing: set[Mode]) ->
     ],
 )
 def test_verdict_of_a_check(event: dict[str, bool], verdict: Verdict) -> None:
-    assert outcomes.verdict({"event": "check", **event}) is verdict
+    assert CheckEvent(name="a", **event).verdict is verdict
 
 
 def test_other_events_have_no_outcome() -> None:
-    assert outcomes.of_event({"event": "gate", "answer": "refused"}, Mode.APPLY) is Outcome.OK
+    assert outcomes.of_event(GateEvent(name="a", answer="refused"), Mode.APPLY) is Outcome.OK
 
 
-UNEVALUATED = {"event": "check", "holds": False, "evaluated": False}
+UNEVALUATED = CheckEvent(name="a", holds=False, evaluated=False)
 
 
 @pytest.mark.parametrize("mode", Mode)
@@ -75,7 +76,7 @@ UNEVALUATED = {"event": "check", "holds": False, "evaluated": False}
         ([step("failed"), step("skipped")], Outcome.FAILED),
     ],
 )
-def test_section_is_ok_only_if_nothing_was_left_out(events: list[dict[str, str]], outcome: Outcome, mode: Mode) -> None:
+def test_section_is_ok_only_if_nothing_was_left_out(events: list, outcome: Outcome, mode: Mode) -> None:
     assert outcomes.of_section(events, mode) is outcome
 
 
@@ -100,7 +101,7 @@ def test_difference_is_described_with_host_file_and_line() -> None:
 
 
 def test_hosts_with_the_same_description_share_a_line() -> None:
-    check = {"event": "check", "name": "one leader", "evidence": "none"}
+    check = CheckEvent(name="one leader", holds=False, evidence="none")
     failed = [step("failed", "node2", summary="no"), step("failed", "node3"), step("failed", "node1", summary="no")]
     assert outcomes.describe_all([*failed, check], ["node1", "node2"]) == [
         "node1, node2: file /etc/conf: no",
@@ -111,7 +112,7 @@ def test_hosts_with_the_same_description_share_a_line() -> None:
 
 def test_unreachable_host_is_described_once() -> None:
     summary = "root@node1:22 cannot be reached"
-    events = [{**step("unreachable", summary=summary), "step": name} for name in ("file /a", "file /b")]
+    events = [step("unreachable", summary=summary, step=name) for name in ("file /a", "file /b")]
     assert outcomes.describe_all(events) == [f"node1: {summary}"]
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook.engine.typed_events import (
+    GateEvent,
+)
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.journal import Entry
 from runbook.views.lines import Line
 
 
@@ -14,17 +16,17 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     by_approval: dict[str, dict[str, None]] = {}
     for section in (record.only or record.history).sections:
         for gate in section.gates:
-            if gate["answer"] == "approved":
-                by_approval.setdefault(approval_of(gate), {})[gate["name"]] = None
+            if gate.is_approved:
+                by_approval.setdefault(approval_of(gate), {})[gate.name] = None
     for approval, names in by_approval.items():
         yield Line(f"{', '.join(names)}: approved by {approval}", link="gates")
 
 
-def approval_of(gate: Entry) -> str:
+def approval_of(gate: GateEvent) -> str:
     """Return who has approved a gate, how, and why."""
-    text = " and ".join(filter(None, [gate["by"], gate.get("second")]))
-    if gate.get("how"):
-        text += f" ({gate['how']})"
-    if gate.get("reason"):
-        text += f": {gate['reason']}"
+    text = " and ".join(filter(None, [gate.by, gate.second]))
+    if gate.how:
+        text += f" ({gate.how})"
+    if gate.reason:
+        text += f": {gate.reason}"
     return text

@@ -75,7 +75,7 @@ def _count_by_chapter(record: ShownRecord, changes: Sequence[SharedChange]) -> I
     """Yield a line per chapter with its number of changes and their hosts, then the command that lists them all."""
     for title, group in groupby(changes, lambda change: change.chapter.title):
         members = list(group)
-        hosts = [step["host"] for change in members for step in change.steps]
+        hosts = [step.host for change in members for step in change.steps]
         text = f"{MARKS[Status.CHANGED].symbol} {title}: {plural(len(hosts), 'change')} on {record.hosts(hosts)}"
         yield Line(text, link=record.links.of(members[0].chapter))
     if not record.in_report:
@@ -118,13 +118,13 @@ def _describe_motives(record: ShownRecord, motives: Sequence[Motive], changes: S
         + (f" ({motive.operator})" if is_shared else "")
         for motive in motives
     ]
-    gates = (gate for change in changes for gate in change.section.gates if gate["answer"] == "approved")
-    return "; ".join(dict.fromkeys([*texts, *(f"{gate['name']} approved by {gate['by']}" for gate in gates)]))
+    gates = (gate for change in changes for gate in change.section.gates if gate.is_approved)
+    return "; ".join(dict.fromkeys([*texts, *(f"{gate.name} approved by {gate.by}" for gate in gates)]))
 
 
 def _is_only_waiting(change: SharedChange) -> bool:
     """Return whether a planned step shows no difference on any host yet, but may change after an earlier step."""
-    return all(is_idle(step.get("summary", "")) for step in change.steps)
+    return all(is_idle(step.summary) for step in change.steps)
 
 
 def _format_change(record: ShownRecord, change: SharedChange, with_diffs: bool) -> Iterator[Line]:
@@ -156,8 +156,8 @@ def _format_label(change: SharedChange) -> str:
 
     A new file gets no line number.
     """
-    number, *others = {outcomes.first_line(step.get("diff", "")) for step in change.steps}
-    is_new_file = change.steps[0].get("diff", "").startswith("--- /dev/null")
+    number, *others = {outcomes.first_line(step.diff) for step in change.steps}
+    is_new_file = change.steps[0].diff.startswith("--- /dev/null")
     if number is None or others or is_new_file:
         return change.label
     return f"{change.label}:{number}"

@@ -8,10 +8,10 @@ from dataclasses import replace
 from runbook.engine import outcomes
 from runbook.engine.modes import NOT_SELECTED, Mode, Verdict
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import ResultEvent
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage, named
 from runbook.records.history import ChapterHistory
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.views.lines import Line
 
@@ -60,19 +60,19 @@ def _format_unmet_checks(record: ShownRecord) -> Iterator[Line]:
         (chapter, section, check)
         for chapter, section in record.sections
         for check in section.checks
-        if outcomes.verdict(check) is Verdict.FAILS and not outcomes.of_event(check, section.mode).is_failure
+        if check.verdict is Verdict.FAILS and not outcomes.of_event(check, section.mode).is_failure
     ]
     if unmet and record.history.outcome.is_failure and not record.verbose:  # mostly they follow from its cause
-        numbers = (check["section"] or chapter.number for chapter, _, check in unmet)
+        numbers = (check.section or chapter.number for chapter, _, check in unmet)
         text = f"⚠ checks do not hold in {named('section', numbers)}{_format_verbose_pointer(record)}"
         _, first_section, _ = unmet[0]
         yield Line(text, style="yellow", link=record.links.of(first_section))
         return
     for chapter, section, check in unmet:
         link = record.links.of(section)
-        place = check["section"] or chapter.title
+        place = check.section or chapter.title
         if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
-            yield Line(f"check fails now ({place}): {_group_evidence_by_problem(record, check['evidence'])}", link=link)
+            yield Line(f"check fails now ({place}): {_group_evidence_by_problem(record, check.evidence)}", link=link)
         else:
             yield Line(f"⚠ does not hold ({place}): {outcomes.describe(check)}", style="yellow", link=link)
 
@@ -88,9 +88,9 @@ def _group_evidence_by_problem(record: ShownRecord, evidence: str) -> str:
     return "; ".join(f"{record.hosts(names)}: {problem}" for problem, names in hosts.items())
 
 
-def _needs_no_reason(event: Entry) -> bool:
+def _needs_no_reason(event: ResultEvent) -> bool:
     """Return whether an omission is routine, or follows from `--hosts`, which the scope names."""
-    return outcomes.is_routine(event) or NOT_SELECTED in (event.get("summary"), event.get("evidence"))
+    return event.is_routine or event.text == NOT_SELECTED
 
 
 def _drop_routine_events(chapter: ChapterHistory) -> ChapterHistory:
@@ -107,6 +107,6 @@ def _list_sections_with_routine_gaps(record: ShownRecord) -> list[str]:
     """Return one text per chapter with the titles of its sections that routinely leave out a step or check."""
     titles: dict[str, list[str]] = {}
     for chapter, section in record.sections:
-        if any(map(outcomes.is_routine, (*section.steps, *section.checks))):
+        if any(event.is_routine for event in section.results):
             titles.setdefault(chapter.title, []).append(f'"{section.title}"')
     return [f"{', '.join(dict.fromkeys(quoted))} in {chapter}" for chapter, quoted in titles.items()]

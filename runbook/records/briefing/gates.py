@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook._util.wording import FURTHER_GATES
-from runbook.engine.gates.cost import GateCost
 from runbook.engine.gates.cost_text import CostText
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import (
+    ExpectedGate,
+    GateEvent,
+)
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.expected_gates import expected_approvals, may_ask_again
-from runbook.records.journal import Entry
 from runbook.views.lines import Line
 
 
@@ -28,9 +30,9 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         yield Line(FURTHER_GATES, style="dim")
 
 
-def cost_lines(record: ShownRecord, gate: Entry) -> Iterator[Line]:
+def cost_lines(record: ShownRecord, gate: GateEvent | ExpectedGate) -> Iterator[Line]:
     """Return the lines with the cost of a `gate` or `gate_expected` entry, indented to follow its heading."""
-    return _build_cost_formatter(record).lines(GateCost.recorded(gate))
+    return _build_cost_formatter(record).lines(gate.cost)
 
 
 def _build_cost_formatter(record: ShownRecord) -> CostText:

@@ -19,7 +19,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     if not history.options or not history.closed or history.outcome.is_failure:
         return
     has_work = any(section.worst is Outcome.WOULD_CHANGE for _, section in record.sections)
-    too_large = [step["step"] for _, section in record.sections for step in section.steps if step.get("lacks_room")]
+    too_large = [step.step for _, section in record.sections for step in section.steps if step.lacks_room]
     if too_large:
         yield Line(f"The slaves have no room for {first(too_large, NAMED)}.", style="bold")
         again = f"Free resources or request fewer, then plan again: {record.command(Mode.PLAN)}"

@@ -69,4 +69,4 @@ def _format_result(record: ShownRecord, result: Entry) -> Iterator[Line]:
 def _is_in_a_gate(record: ShownRecord, rows: list[Entry]) -> bool:
     """Return whether a gate of the plan has the same table."""
     texts = [{name: "" if value is None else str(value) for name, value in row.items()} for row in rows]
-    return any(gate["table"] == texts for gate in expected_gates(record.history.sections))
+    return any(gate.table == texts for gate in expected_gates(record.history.sections))

@@ -22,7 +22,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     yield from format_past_changes(record, changes)
     for refusal in refusals:
         yield Line(describe_refusal(refusal, with_reason=record.has_several_motives), link="gates")
-        yield from (Line(row, 1, literal=True) for row in refusal.gate.get("values", "").splitlines())
+        yield from (Line(row, 1, literal=True) for row in refusal.gate.values.splitlines())
     yield from (Line(f"no change is on record for the reason: {reason}") for reason in idle)
 
 
@@ -39,10 +39,10 @@ def describe_refusal(refusal: RefusedGate, *, with_reason: bool) -> str:
     """Return where a gate was refused and by whom, and if asked for, why the run was begun."""
     gate = refusal.gate
     place = f"{refusal.chapter.title} ({refusal.section.number})" if refusal.section.number else refusal.chapter.title
-    answer = f"refused by {gate['by']}" if gate.get("by") else "refused, because no one could be asked"
-    text = f"{place}: {gate['name']}: {answer}"
-    if gate.get("reason"):
-        text += f": {gate['reason']}"
+    answer = f"refused by {gate.by}" if gate.by else "refused, because no one could be asked"
+    text = f"{place}: {gate.name}: {answer}"
+    if gate.reason:
+        text += f": {gate.reason}"
     if with_reason and refusal.motive.reason:
         text += f"; it was asked for: {refusal.motive.reason}"
     return text

@@ -7,10 +7,12 @@ from dataclasses import dataclass, field
 
 from runbook.engine.modes import DIFFERING, Mode, Status
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.effect import Fate, MadeChange, Motive
 from runbook.records.history import ChapterHistory
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.views.changes import ChangeText, group_hosts
 from runbook.views.values import changed_rows
@@ -28,27 +30,27 @@ class SharedChange:
     section: SectionHistory
     label: str
     word: str
-    steps: list[Entry] = field(default_factory=list)
+    steps: list[StepEvent] = field(default_factory=list)
     diffs: dict[str, str] = field(default_factory=dict)
     motives: tuple[Motive, ...] = ()
 
     @property
     def hosts(self) -> list[str]:
-        return sorted({step["host"] for step in self.steps})
+        return sorted({step.host for step in self.steps})
 
     def texts(self, record: ShownRecord, *, with_diffs: bool) -> dict[ChangeText, list[str]]:
         """Return each distinct text with its hosts. Hosts that differ only in their own name or address share one."""
-        is_in_gate = self.section.expected and all(step.get("lists_tasks") for step in self.steps)
+        is_in_gate = self.section.expected and all(step.lists_tasks for step in self.steps)
         if is_in_gate and not record.verbose:
             where = "above" if record.in_report else "below"
             return {ChangeText(f"see the gate {where}", ()): self.hosts}
         texts = []
         for step in self.steps:
-            diff: str = self.diffs.get(step["host"], step.get("diff") or "") if with_diffs else ""
+            diff: str = self.diffs.get(step.host, step.diff or "") if with_diffs else ""
             if record.is_sitting and self.motives and self.label.startswith("service ") and not record.verbose:
                 diff = ""  # it is about one restart; the files have the values of the whole sitting
             rows = diff.splitlines() if record.verbose else changed_rows(diff)
-            texts.append((step["host"], ChangeText(step.get("summary", ""), tuple(rows))))
+            texts.append((step.host, ChangeText(step.summary, tuple(rows))))
         if record.verbose:
             return group_hosts(texts, {})
         addresses = {host["name"]: host["address"] for host in record.history.opened["parameters"]["hosts"]}
@@ -71,11 +73,11 @@ def _share_edits(edits: Iterable[MadeChange]) -> list[SharedChange]:
         stands = edit.fate is Fate.STANDS
         word = Status.CHANGED.value if stands else edit.fate.value
         motives = edit.motives if stands else edit.motives[-1:]
-        new = SharedChange(edit.chapter, edit.section, edit.step["step"], word, motives=motives)
+        new = SharedChange(edit.chapter, edit.section, edit.step.step, word, motives=motives)
         change = changes.setdefault((id(edit.section), new.label, word), new)
         change.steps.append(edit.step)
-        if stands and edit.diff != edit.step.get("diff", ""):
-            change.diffs[edit.step["host"]] = edit.diff
+        if stands and edit.diff != edit.step.diff:
+            change.diffs[edit.step.host] = edit.diff
     return list(changes.values())
 
 
@@ -88,13 +90,13 @@ def list_differences(record: ShownRecord) -> list[SharedChange]:
     listed: set[tuple[str, ...]] = set()
     for chapter, section in record.sections:
         for step in section.steps:
-            word = step["status"]
-            difference = (step["host"], step["step"], word, step.get("diff") or step.get("summary", ""))
+            word: str = step.status
+            difference = (step.host, step.step, word, step.diff or step.summary)
             if word not in DIFFERING or difference in listed:
                 continue
             listed.add(difference)
             if section.mode is Mode.VERIFY and word == Status.WOULD_CHANGE:
                 word = Outcome.DRIFT
-            change = SharedChange(chapter, section, step["step"], word)
+            change = SharedChange(chapter, section, step.step, word)
             changes.setdefault((id(section), change.label, word), change).steps.append(step)
     return list(changes.values())

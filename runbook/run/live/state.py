@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from runbook.engine.checks import CheckOutcome, CheckResult
-from runbook.engine.modes import Mode, Status
+from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult, StepResult
+from runbook.engine.typed_events import (
+    CheckEvent,
+    GateEvent,
+    StepEvent,
+    decode,
+)
 from runbook.events import Event
 from runbook.hosts.executions.execution import ExecutionLog
 
@@ -64,19 +69,19 @@ class LiveState:
 
     def add(self, event: Event) -> None:
         """Add an event. Events that are not about progress, steps, scripts, checks or gates are ignored."""
-        match event["event"]:
-            case "progress":
-                self._add_progress(event)
-            case "step":
-                self._add_step_result(event)
-            case "would_send" | "sent" | "returned":
-                self.executions.add(event)
-            case "gate":
+        match typed := decode(event):
+            case StepEvent():
+                self._add_step_result(typed)
+            case GateEvent():
                 self.waiting = ""
-            case "check":
+            case CheckEvent():
                 self.waiting = ""
-                self.parts.append(_parse_check_event(event))
+                self.parts.append(_convert_check(typed))
                 self.version += 1
+            case _ if event["event"] == "progress":
+                self._add_progress(event)
+            case _ if event["event"] in ("would_send", "sent", "returned"):
+                self.executions.add(event)
 
     @property
     def calls(self) -> Iterator[Call]:
@@ -115,10 +120,10 @@ class LiveState:
             if event.get("at_gate"):  # no host works while a person is asked
                 self.active.clear()
 
-    def _add_step_result(self, event: Event) -> None:
+    def _add_step_result(self, event: StepEvent) -> None:
         """Add a step's result to the call that awaits it, or to a new call, and mark its host as idle."""
-        host, step = event["host"], event["step"]
-        result = StepResult(host, step, Status(event["status"]), event["summary"], event["diff"], event["seconds"])
+        host, step = event.host, event.step
+        result = StepResult(host, step, event.status, event.summary, event.diff, event.seconds)
         result = replace(result, executions=self.executions.claim(host, step))
         call = next((call for call in self.calls if call.awaits(host, step)), None)
         if call is None:
@@ -129,19 +134,14 @@ class LiveState:
         self.version += 1
 
 
-def _parse_check_event(event: dict[str, Any]) -> CheckResult:
+def _convert_check(event: CheckEvent) -> CheckResult:
     """Return the result that a `check` event describes."""
     table = None
-    if event.get("table"):
+    if event.table:
         import pandas as pd
 
-        table = pd.DataFrame(event["table"])
+        table = pd.DataFrame(event.table)
     outcome = CheckOutcome(
-        event["holds"],
-        event["evidence"],
-        table,
-        event.get("hint"),
-        evaluated=event.get("evaluated", True),
-        applies=event.get("applies", True),
+        event.holds, event.evidence, table, event.hint, evaluated=event.evaluated, applies=event.applies
     )
-    return CheckResult(event["name"], outcome, event["seconds"])
+    return CheckResult(event.name, outcome, event.seconds)

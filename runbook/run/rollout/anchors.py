@@ -276,7 +276,7 @@ def _list_changed_hosts(history: History) -> list[str]:
     """Return the hosts on which a step has made a change, or has begun one whose result is unknown."""
     steps = (step for section in history.sections for step in section.steps)
     unknown = {host for section in history.sections for host, _ in section.unknown}
-    return sorted({step["host"] for step in steps if step["status"] == Status.CHANGED} | unknown)
+    return sorted({step.host for step in steps if step.status == Status.CHANGED} | unknown)
 
 
 def log_script(anchor: Anchor) -> str:

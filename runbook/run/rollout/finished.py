@@ -64,8 +64,8 @@ class Finished:
             "failures": [{"chapter": chapter.number, "reason": reason} for chapter, reason in failures],
             "limits": self._list_limits(),
             "notes": history.notes,
-            "gates": [{key: gate.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
-            "active_checks": list_active_checks(history.sections),
+            "gates": [{key: gate.stored.get(key) for key in gate_keys} for gate in expected_gates(history.sections)],
+            "active_checks": [write.row() for write in list_active_checks(history.sections)],
         }
 
     def _list_failures(self) -> list[tuple[ChapterHistory, str]]:
@@ -92,11 +92,9 @@ def _list_error_messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Itera
     for section in chapter.counted:
         error = (section.error or "") if section.outcome.is_failure else ""
         prefix = f"section {section.number}: " if section.number else ""
-        events = (*section.steps, *section.checks)
+        events = section.results
         failed = (event for event in events if outcomes.of_event(event, section.mode) is Outcome.FAILED)
-        unquoted = [
-            event for event in failed if not error or (event.get("summary") or event.get("evidence", "")) not in error
-        ]
+        unquoted = [event for event in failed if not error or event.text not in error]
         yield from (prefix + line for line in outcomes.describe_all(unquoted, hosts))
         if error and error not in errors:
             errors.add(error)

@@ -45,8 +45,8 @@ def _expect_earlier_chapters(hosts: Hosts, chapter: Runnable) -> None:
     """Let the plan of a user's chapter, which runs alone, count on the changes that its rollout has shown so far."""
     for section in record.history_of(chapter.directory).sections:
         for step in section.steps:
-            if step["status"] == Status.WOULD_CHANGE:
-                hosts.expect_change(step["host"], step["step"], step.get("touches", ()))
+            if step.status == Status.WOULD_CHANGE:
+                hosts.expect_change(step.host, step.step, step.touches)
 
 
 def _build_approval(chapter: Runnable, hosts: Hosts, terms: Terms, supervisor: Supervisor | None) -> Approval:

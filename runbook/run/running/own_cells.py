@@ -16,6 +16,7 @@ from runbook._util.interactive import is_interactive
 from runbook.engine import changing
 from runbook.engine.applying.safe_point import Aborted
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import TypedEvent
 from runbook.errors import DriftFound
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
@@ -63,10 +64,10 @@ class OwnCells:
             shell.events.unregister("post_run_cell", self._end_cell)
         self.is_counting = False
 
-    def add(self, event: events.Event) -> None:
+    def add(self, event: TypedEvent) -> None:
         """Add an event to the running cell's section. A step, check, gate or change begins one; others are dropped."""
         with self._turn:
-            if self.is_counting and self._running is None and event["event"] in _COUNTED:
+            if self.is_counting and self._running is None and event.stored["event"] in _COUNTED:
                 self._begin_section()
             if self._running is not None:
                 self._running.add(event)

@@ -13,7 +13,12 @@ from runbook._util.interactive import is_interactive
 from runbook._util.paths import upwards
 from runbook._util.stdio import print_note, write_to_terminal
 from runbook.engine import changing, outcomes
+from runbook.engine.modes import Status
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    StepEvent,
+    decode,
+)
 from runbook.errors import RecordError
 from runbook.records import closing, record
 from runbook.records.event_writer import EventWriter
@@ -209,12 +214,14 @@ class ChapterRecord:
     def _show_unrecorded(self) -> None:
         """Print the results that the journal lacks. Of the steps that a host skipped for one cause, print the first."""
         lines, causes = ["the record had no room for these results:"], set()
-        for step in (event for event in self._writer.waiting if event["event"] == "step" and event["status"] != "ok"):
-            if step["status"] == "skipped":
-                if (cause := (step["host"], step["summary"])) in causes:
+        for step in map(decode, self._writer.waiting):
+            if not isinstance(step, StepEvent) or step.status is Status.OK:
+                continue
+            if step.is_omitted:
+                if (cause := (step.host, step.summary)) in causes:
                     continue
                 causes.add(cause)
-            lines.append(f"  {step['status']}: {outcomes.describe(step)}")
+            lines.append(f"  {step.status}: {outcomes.describe(step)}")
         write_to_terminal("".join(f"{line}\n" for line in lines))
 
     def _show_summary(self) -> None:

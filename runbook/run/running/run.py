@@ -32,10 +32,13 @@ from runbook.engine.applying.safe_point import Aborted
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
 from runbook.engine.own_commands import NOT_RUN
+from runbook.engine.typed_events import (
+    StepEvent,
+    decode,
+)
 from runbook.errors import OutdatedInput, RecordError, RunbookError
 from runbook.hosts import trace
 from runbook.hosts.ssh import routes, silence
-from runbook.records.journal import Entry
 from runbook.records.machines import Machines
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.summary import Summary
@@ -102,7 +105,7 @@ class ChapterRun:
         self._inputs: Inputs | None = None
         self._ending: Summary | RunbookError | None = None  # what the last cell shows
         self._may_leave_files = False
-        self._rolled_back: Sequence[Entry] = ()
+        self._rolled_back: Sequence[StepEvent] = ()
         self._own_commands: list[str] = []
         self._remembering = ExitStack()
         self._machines = Machines({host.name: host.roles for host in chapter.site.hosts}, chapter.site.mysql.host)
@@ -304,13 +307,15 @@ class ChapterRun:
                 self._inputs.begin_change()
         if event.get("own_command"):
             self._admit_command(event.get("runs_on", ()))
-        is_service_step = kind == "step" and event["host"] not in self._machines.roles
-        if is_service_step and (names := self._machines.of_step(event)):
-            event["machines"] = names
+        typed = decode(event)
+        if isinstance(typed, StepEvent) and typed.host not in self._machines.roles:
+            typed.machines = self._machines.of_step(typed)
+            if typed.machines:
+                event["machines"] = typed.machines
         if section is not None:
-            self.sections.add(section, event)
+            self.sections.add(section, typed)
         else:
-            self._own_cells.add(event)
+            self._own_cells.add(typed)
         if kind == "rollback":
             self.sections.note_rollback()
             if self._inputs is not None:
@@ -393,7 +398,8 @@ class ChapterRun:
         if is_due and self._hosts is not None:
             title = f"files of chapter {self.chapter.number} whose restart did not follow"
             is_shown = is_kernel() and self._own_cells.is_in_cell
-            self._rolled_back = rolling_back.roll_back(self._hosts.take_back, title, is_shown=is_shown).rows()
+            result = rolling_back.roll_back(self._hosts.take_back, title, is_shown=is_shown)
+            self._rolled_back = list(map(StepEvent.of, result.rows()))
 
     def disconnect(self) -> None:
         """Close the connections to the hosts."""

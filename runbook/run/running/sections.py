@@ -21,6 +21,7 @@ from runbook import events
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import TypedEvent
 from runbook.errors import DriftFound, RecordError, RunbookError
 from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
@@ -85,7 +86,7 @@ class SectionLog:
         else:
             self._end_section(section, section.worst)
 
-    def add(self, section: SectionHistory, event: events.Event) -> None:
+    def add(self, section: SectionHistory, event: TypedEvent) -> None:
         """Add an event to a section. Hosts emit theirs from several threads."""
         with self._adding:
             section.add(event)
@@ -145,8 +146,8 @@ def _name_own_cell(section: SectionHistory) -> str:
 
 def fails_only_for_silent_hosts(section: SectionHistory) -> bool:
     """Return whether steps or checks have failed, and each of them blames silent hosts alone."""
-    failed = [e for e in (*section.steps, *section.checks) if outcomes.of_event(e, section.mode) is Outcome.FAILED]
-    return bool(failed) and all(are_all_silent(outcomes.list_blamed(event)) for event in failed)
+    failed = [e for e in section.results if outcomes.of_event(e, section.mode) is Outcome.FAILED]
+    return bool(failed) and all(are_all_silent(event.blamed) for event in failed)
 
 
 def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: object) -> None:

@@ -21,6 +21,7 @@ import yaml
 from runbook._util.concurrency import poll
 from runbook.cluster.cluster import Cluster
 from runbook.engine.gates.consent import Consent
+from runbook.engine.typed_events import StepEvent
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
 from runbook.run.chapter import Chapter
 from runbook.run.rollout.approvals.plan_limit import limit_of
@@ -156,7 +157,7 @@ def reviewed(plan: Journal, steps: Iterable[Event], applied: Iterable[Event]) ->
     return Consent(
         gates=frozenset(GATES),
         plan="of the test",
-        limit=limit_of("of the test", steps, applied),
+        limit=limit_of("of the test", map(StepEvent.of, steps), applied),
         consequences=frozenset(part for gate in gates for part in gate["consequences"]),
         diffs=frozenset((step, text) for gate in gates for step, text in gate.get("diffs", ())),
     )

@@ -15,6 +15,7 @@ from runbook import events, secrets
 from runbook.engine import outcomes
 from runbook.engine.checks import CheckOutcome, check, known_broken
 from runbook.engine.modes import Mode, Verdict
+from runbook.engine.typed_events import CheckEvent
 from runbook.errors import (
     CheckFailed,
     HostKeyChanged,
@@ -175,7 +176,7 @@ def test_a_plan_fails_only_on_a_claim_that_no_apply_makes_hold(
     emitted: list[events.Event], outcome: CheckOutcome, required: bool, expected: str
 ) -> None:
     check("it", lambda: outcome, mode=Mode.PLAN, deadline=0, required=required)
-    assert outcomes.of_section(emitted, Mode.PLAN) == expected
+    assert outcomes.of_section(list(map(CheckEvent.of, emitted)), Mode.PLAN) == expected
 
 
 def test_a_plan_waits_for_a_required_claim_like_its_apply() -> None:

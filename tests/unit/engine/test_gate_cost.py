@@ -13,9 +13,9 @@ from runbook.engine.gates.cost_text import CostText
 from runbook.engine.gates.dialog import answer_html
 from runbook.engine.gates.request import GateAnswer, GateRequest
 from runbook.engine.gates.tasks import app_of, without_listings
+from runbook.engine.typed_events import ExpectedGate
 from runbook.errors import GateRefused
 from runbook.events import subscribe
-from runbook.records.expected_gates import is_outage
 from runbook.services.docker.workload import Workload
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.slave.effect import Forecast
@@ -116,7 +116,7 @@ def test_a_prompt_has_every_row_and_a_plan_points_to_the_rest() -> None:
 )
 def test_a_restart_that_keeps_the_quorum_is_no_outage(gate: str, is_redundant: bool, shown: bool) -> None:
     entry = expected(Approval(is_redundant=is_redundant), GateRequest(gate, "restart"))
-    assert (entry["outage"], is_outage(entry)) == (True, shown)
+    assert (entry["outage"], ExpectedGate.of(entry).is_outage) == (True, shown)
 
 
 def test_an_unplanned_change_needs_a_new_plan() -> None:

@@ -15,6 +15,7 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.gates.consent import Consent
 from runbook.engine.gates.request import GateRequest
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import ExpectedGate
 from runbook.errors import GateRefused
 from runbook.run.rollout.approvals.approving import Approving
 from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
@@ -81,7 +82,7 @@ def reviewed(plan: Callable[[], object]) -> Approval:
         plan()
     finally:
         unsubscribe()
-    gates = [{**event, "chapter": "1"} for event in recorded if event["event"] == "gate_expected"]
+    gates = [ExpectedGate.of({**event, "chapter": "1"}) for event in recorded if event["event"] == "gate_expected"]
     history = SimpleNamespace(sections=[SimpleNamespace(expected=gates)])
     return Approval(consent=Approving(plan=ReviewedPlan(Path("plan"), history, gates)).consent("1"))
 

@@ -16,6 +16,7 @@ from runbook.engine.gates.limit import UNPLANNED, part_of_a_change
 from runbook.engine.gates.request import GateAnswer, GateRequest
 from runbook.engine.modes import Mode
 from runbook.engine.step import Step
+from runbook.engine.typed_events import StepEvent
 from runbook.errors import GateRefused
 from runbook.hosts.ssh.shell import quote
 from runbook.run.rollout.approvals.plan_limit import limit_of
@@ -35,7 +36,9 @@ class Operator:
 
     def approval(self, *gates: str) -> Approval:
         steps = [event for event in self.journal if event["event"] == "step"]
-        return Approval(consent=Consent(frozenset(gates), "plan", limit=limit_of("plan", steps, self.journal)))
+        return Approval(
+            consent=Consent(frozenset(gates), "plan", limit=limit_of("plan", map(StepEvent.of, steps), self.journal))
+        )
 
     def plan(self, *sections: Sequence[Step]) -> None:
         for steps in sections:

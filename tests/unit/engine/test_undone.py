@@ -6,6 +6,7 @@ import pytest
 
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
+from runbook.engine.typed_events import StepEvent
 from runbook.engine.undone import UndoneChanges
 
 FILE, BACK = "file /etc/shop.conf", "rollback of /etc/shop.conf"
@@ -42,5 +43,5 @@ def test_heading(results, verdict):
 
 def test_a_rollback_whose_restart_was_skipped_is_not_whole():
     steps = [("file /etc/a", "changed"), ("rollback of /etc/a", "changed"), ("rollback of service a", "skipped")]
-    results = [{"host": "node1", "step": label, "status": status} for label, status in steps]
+    results = [StepEvent(host="node1", step=label, status=status) for label, status in steps]
     assert UndoneChanges.of(results).describe() == "not fully rolled back on node1"

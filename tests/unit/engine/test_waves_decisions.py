@@ -14,6 +14,7 @@ from runbook.engine.gates.consent import Consent
 from runbook.engine.gates.limit import EVENT, ChangeEffect, DiffLines, HostLimit, ListedChange, PlanLimit
 from runbook.engine.modes import Mode, Status
 from runbook.engine.step import Step
+from runbook.engine.typed_events import StepEvent
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
 from runbook.run.rollout.approvals.plan_limit import limit_of
 from runbook.steps import Command
@@ -101,7 +102,7 @@ def test_a_limit_has_the_differences_of_its_plan_and_the_effects_of_its_own_appl
         {"host": "node1", "step": "differs", "status": "would change", "files": {"/a": ["2"]}},
     ]
     applied = [{"event": EVENT, "plan": plan, "host": "node1", "step": plan} for plan in ("mine", "other")]
-    limit = limit_of("mine", steps, [*applied, {"event": "note"}]).on("node1")
+    limit = limit_of("mine", map(StepEvent.of, steps), [*applied, {"event": "note"}]).on("node1")
     assert [(listing.step, listing.uncertain) for listing in limit.listed] == [("differs", False)]
     assert (limit.files, limit.effects) == ({"/a": ["1", "2"]}, [ChangeEffect("mine")])
 

@@ -14,6 +14,7 @@ from runbook import Chapter, cli, events
 from runbook.engine.changing import begin_change
 from runbook.engine.modes import Status
 from runbook.engine.results import StepResult
+from runbook.engine.typed_events import StepEvent
 from runbook.hosts.executions import recording
 from runbook.hosts.executions.execution import OWN_COMMAND
 from runbook.records import record
@@ -124,9 +125,9 @@ def test_show_list_and_sql_know_the_machine_of_a_drain_and_a_restore(commit: str
 def test_a_record_of_an_earlier_format_has_them_too() -> None:
     hosts = [{"name": "node1", "roles": ["mesos_slave"]}, {"name": "node2", "roles": ["mesos_slave"]}]
     history = History(opened={"parameters": {"hosts": hosts, "mysql": {"host": None}}}, format=5)
-    assert history.machines_of({"host": "mesos", "step": "slave node2 down"}) == ["node2"]
-    assert history.machines_of({"host": "mysql", "step": "table shop.orders"}) == ["node1"]
-    assert history.machines_of({"host": "marathon", "step": "app /node2"}) == []
+    assert history.machines_of(StepEvent(host="mesos", step="slave node2 down", status="ok")) == ["node2"]
+    assert history.machines_of(StepEvent(host="mysql", step="table shop.orders", status="ok")) == ["node1"]
+    assert history.machines_of(StepEvent(host="marathon", step="app /node2", status="ok")) == []
 
 
 def test_a_file_outside_git_has_no_commit(working_directory: Path) -> None:

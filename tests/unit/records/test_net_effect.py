@@ -156,7 +156,7 @@ def test_a_failed_apply_of_another_section_does_not_make_a_plan_incomplete():
 def test_a_failed_write_or_restart_is_rolled_back_without_the_good_one_before_it():
     failed = [step("file /etc/shop.cfg", "failed"), step("rollback of /etc/shop.cfg"), step("rollback of service shop")]
     history = history_of(run("good", edit("a=1", "a=2"), step("service shop")), run("bad", *failed, outcome="failed"))
-    fates = {item.step["step"]: item.fate for item in NetEffect.of(history).edits}
+    fates = {item.step.step: item.fate for item in NetEffect.of(history).edits}
     assert fates == {"file /etc/shop.cfg": "stands", "service shop": "overtaken", "rollback of service shop": "stands"}
 
 
@@ -245,7 +245,7 @@ def test_the_steps_of_one_app_overtake_each_other():
 def test_the_rollback_of_another_record_s_secret_is_no_part_of_an_own_one():
     foreign = step("rollback of /etc/secret") | {"summary": "undo the write of record r0"}
     history = history_of(run(None, edit("a=1", "a=2"), step("rollback of /etc/shop.cfg"), foreign))
-    assert [item.step["step"] for item in NetEffect.of(history).standing] == ["rollback of /etc/secret"]
+    assert [item.step.step for item in NetEffect.of(history).standing] == ["rollback of /etc/secret"]
 
 
 def test_a_restart_is_overtaken_by_the_next_one_of_its_cell():

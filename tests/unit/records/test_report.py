@@ -9,6 +9,7 @@ import pytest
 
 from runbook._util.interactive import operator
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import StepEvent
 from runbook.records import closing, listing, record, report, terminal
 from runbook.records.history import ChapterHistory
 from runbook.records.notebook_outputs import outputs_of
@@ -235,7 +236,11 @@ def test_timeline_has_a_bar_for_steps_with_the_same_status(tmp_path: Path) -> No
         {**step("node1", "d", "changed"), "time": "2026-11-01T00:00:40Z", "seconds": 5.0},  # another call
     ]
     history = record.history_of(begin(tmp_path))
-    history.chapters = [ChapterHistory("1", "A", sections=[SectionHistory("1.1", "B", Mode.APPLY, steps=events)])]
+    history.chapters = [
+        ChapterHistory(
+            "1", "A", sections=[SectionHistory("1.1", "B", Mode.APPLY, steps=list(map(StepEvent.of, events)))]
+        )
+    ]
     (timeline,) = timelines(history)
     assert (timeline.seconds, timeline.chapters) == (40.0, [(0.0, "1")])
     assert [(bar.left, bar.width, bar.title) for bar in timeline.lanes["node1"]] == [
@@ -250,7 +255,7 @@ def test_timeline_draws_a_failure_above_the_chapters_that_ran_beside_it(tmp_path
     history.chapters = []
     for number, status in zip("123", ("failed", "would change", "ok"), strict=True):
         steps = [{**step("node1", "a", status), "time": "2026-11-01T00:00:10Z", "seconds": 10.0}]
-        sections = [SectionHistory(f"{number}.1", "B", Mode.VERIFY, steps=steps)]
+        sections = [SectionHistory(f"{number}.1", "B", Mode.VERIFY, steps=list(map(StepEvent.of, steps)))]
         history.chapters.append(ChapterHistory(number, "A", sections=sections))
     (timeline,) = timelines(history)
     assert [bar.status for bar in timeline.lanes["node1"]] == ["ok", "would change", "failed"]

@@ -94,7 +94,7 @@ def test_outline_of_an_edited_notebook(tmp_path: Path) -> None:
         "!echo hello\nm = Mine.open(site_file)",
         "def later():\n    m.install()",
         "%%time\ndisplay(m.mine()); m.start()",
-        'for name in names:\n    m.deploy(name)\nm.scale("web", instances=2)',
+        'for name in names:\n    m.deploy_app(name)\nm.scale_app("web", instances=2)',
     ]
     nbformat.write(new_notebook(cells=list(map(new_code_cell, cells))), path := tmp_path / "04_mine.ipynb")
     assert sections_of(path) == ("4.9", "4.2", "4.3 /name", "4.3 scale /web")

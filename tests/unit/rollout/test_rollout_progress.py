@@ -11,10 +11,12 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from runbook.engine.typed_events import TypedEvent, decode
 from runbook.records import journal
 from runbook.records.journal import Entry, Journal
 from runbook.run.rollout import progress
 from runbook.run.rollout.progress import Board, Channel, PlainProgress, ProgressServer
+from runbook.run.rollout.progress.channel import Paused
 from runbook.run.rollout.progress.lines import BriefLines, line_of
 
 STARTED = {"event": "chapter_started", "chapter": "01", "section": None, "title": "ZooKeeper", "mode": "apply"}
@@ -34,8 +36,8 @@ class Recorder:
         self.events: list[dict[str, Any]] = []
         self._arrived = threading.Event()
 
-    def entry(self, entry: Entry) -> None:
-        self.entries.append(entry["event"])
+    def entry(self, entry: TypedEvent) -> None:
+        self.entries.append("paused" if isinstance(entry, Paused) else entry.stored["event"])
         self._arrived.set()
 
     def progress(self, event: dict[str, Any]) -> None:
@@ -136,7 +138,7 @@ def test_log_has_a_line_for_each_result() -> None:
         {"event": "stopped", "reason": "interrupted by SIGTERM"},
         {"event": "record_closed", "outcome": "died"},
     ):
-        lines.entry({"seq": 1, "time": "", "prev": "", **entry})
+        lines.entry(decode({"seq": 1, "time": "", "prev": "", **entry}))
     lines.progress(UPLOAD)
     assert output.getvalue().splitlines() == [
         f"00:00 {line}"
@@ -168,7 +170,7 @@ def test_log_has_a_line_for_each_result() -> None:
     ],
 )
 def test_a_line_names_its_subject_and_what_was_left_out(entry: Entry, line: str) -> None:
-    assert str(line_of(entry)).strip() == line
+    assert str(line_of(decode(entry))).strip() == line
 
 
 def text(board: Board) -> str:
@@ -181,17 +183,17 @@ def test_board_shows_chapters_the_section_and_current_steps() -> None:
     board = Board(Console(file=io.StringIO(), width=120))
     board.progress({"event": "progress", "host": "1", "step": "starting zookeeper"})
     assert "1  starting zookeeper" in text(board)
-    board.entry(STARTED)
+    board.entry(decode(STARTED))
     assert "starting" not in text(board)
-    board.entry(SECTION)
+    board.entry(decode(SECTION))
     board.progress(UPLOAD)
     shown = text(board)
     for part in ("01 ZooKeeper  00:00", "1.2 Start", "node1  upload image.tar"):
         assert part in shown
-    board.entry({**STEP, "status": "changed"})
+    board.entry(decode({**STEP, "status": "changed"}))
     assert "upload" not in text(board)
-    board.entry(SECTION_END)
-    board.entry(FINISHED)
+    board.entry(decode(SECTION_END))
+    board.entry(decode(FINISHED))
     shown = text(board)
     assert "1.2 Start" not in shown
     assert shown.strip().endswith("changed")
@@ -223,12 +225,12 @@ def test_a_silent_log_names_the_section_and_its_wait_unless_a_person_is_asked(mo
     monkeypatch.setattr("runbook.views.reminder.LONGEST_SILENCE", 0)
     output = io.StringIO()
     log = PlainProgress(Console(file=output, width=200), describe=lambda entry: [])
-    log.entry(STARTED)
-    log.entry(SECTION)
+    log.entry(decode(STARTED))
+    log.entry(decode(SECTION))
     log.reminder.remind_if_due()
     log.progress({"chapter": STARTED["chapter"], "host": "node3", "step": "waiting for: log in"})
     log.reminder.remind_if_due()
-    log.entry({"event": "paused"})
+    log.entry(Paused())
     log.reminder.remind_if_due()
     lines = [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()]
     assert lines == ["1.2 Start ...", "1.2 Start: node3: waiting for: log in ..."]
@@ -247,7 +249,9 @@ def test_a_brief_log_has_a_line_for_a_chapter_and_for_a_change_on_any_number_of_
         {**FINISHED, "outcome": "died", "reason": "for the end"},
     ]
     describe = BriefLines(hosts)
-    assert [line.plain for entry in entries for line in describe(entry)] == [
+    assert [
+        line.plain for entry in entries for line in describe(Paused() if entry["event"] == "paused" else decode(entry))
+    ] == [
         "note: waiting for bob",
         "  changed: all 300 hosts: service zookeeper: restart",
         "chapter 01 ZooKeeper: died",
@@ -256,7 +260,7 @@ def test_a_brief_log_has_a_line_for_a_chapter_and_for_a_change_on_any_number_of_
 
 def test_a_long_section_logs_its_changes_before_it_ends(monkeypatch):
     monkeypatch.setattr("runbook.run.rollout.progress.lines.HELD", 0)
-    (line,) = BriefLines(["node1"])({**STEP, "status": "changed"})
+    (line,) = BriefLines(["node1"])(decode({**STEP, "status": "changed"}))
     assert line.plain == "  changed: node1: service zookeeper"
 
 

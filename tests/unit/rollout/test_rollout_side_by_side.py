@@ -23,6 +23,7 @@ from rich.console import Console
 from rehearsal.waiting import until
 from runbook.cli import main
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import decode
 from runbook.errors import RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
@@ -280,10 +281,10 @@ def test_board_has_a_row_for_each_running_chapter() -> None:
     console = Console(file=(output := io.StringIO()), width=120)
     board = progress.Board(Console(file=io.StringIO()))
     for number in "123":
-        board.entry(started(number))
-        board.entry({"event": "section_started", "chapter": number, "section": f"{number}.1", "title": "Read"})
+        board.entry(decode(started(number)))
+        board.entry(decode({"event": "section_started", "chapter": number, "section": f"{number}.1", "title": "Read"}))
         board.progress({"chapter": number, "host": f"node{number}", "step": "probe"})
-    board.entry({"event": "chapter_finished", "chapter": "1", "outcome": "ok"})
+    board.entry(decode({"event": "chapter_finished", "chapter": "1", "outcome": "ok"}))
     console.print(board)
     rows = [" ".join(line.split()[-2:]) for line in output.getvalue().splitlines()]
     assert rows[0].endswith(" ok")

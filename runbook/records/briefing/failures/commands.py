@@ -29,7 +29,7 @@ def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
         return f"To plan the repair: {record.command(Mode.PLAN)}"
     if history.mode is not Mode.APPLY:
         return f"Then: {record.command(history.mode)}"
-    gates = [failure.gate["name"] for failure in failures if failure.gate]
+    gates = [failure.gate.name for failure in failures if failure.gate]
     was_rolled_back = history.rolled_back_in == len(history.attempts)
     if was_rolled_back or any(failure.parameters for failure in failures) or (gates and history.inputs.get("plan")):
         return f"Then: {record.command(Mode.PLAN)}"

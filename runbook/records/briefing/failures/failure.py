@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from runbook.engine.typed_events import (
+    GateEvent,
+)
 from runbook.records.journal import Entry
 
 
@@ -36,7 +39,7 @@ class Failure:
     state: list[tuple[str, str]] = field(default_factory=list)
     parameters: list[Entry] = field(default_factory=list)
     error_hints: list[str] = field(default_factory=list)
-    gate: Entry | None = None
+    gate: GateEvent | None = None
     command: str = ""
     varies: bool = False
     is_unanswered: bool = False

@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from runbook.engine.gates.cost import GateCost
 from runbook.errors import MAY_HAVE_CHANGED
 from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
@@ -73,9 +72,9 @@ def _is_another_gate(failure: Failure, cause: Failure) -> bool:
     """Return whether `failure` is a refused gate with a plan or a cost that `cause` does not show."""
     if failure.gate is None:
         return False
-    if cause.gate is None or failure.gate.get("plan") != cause.gate.get("plan"):
+    if cause.gate is None or failure.gate.plan != cause.gate.plan:
         return True
-    return GateCost.recorded(failure.gate) != GateCost.recorded(cause.gate)
+    return failure.gate.cost != cause.gate.cost
 
 
 def _build_cause_keys(failure: Failure, addresses: Mapping[str, str]) -> list[str]:

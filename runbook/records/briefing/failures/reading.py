@@ -13,12 +13,15 @@ from runbook._util.wording import chapter_name
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode, Status
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    CheckEvent,
+    StepEvent,
+)
 from runbook.errors import HINT, RERUN, RUN_AGAIN
 from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import NO_END, ChapterHistory
-from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.views.excerpts import SHORT, evidence
 from runbook.views.findings import DEAD_HOST_ID, Finding, Severity
@@ -112,58 +115,58 @@ def _read_event_failures(section: SectionHistory, hosts: Collection[str]) -> Ite
     error_texts = [item["text"] for item in section.failure.get("state", ())]
     if section.error and not section.failure:
         error_texts = [section.error]
-    for event in (*section.steps, *section.checks):
+    for event in section.results:
         if outcomes.of_event(event, section.mode) is not Outcome.FAILED:
             continue
-        text = event.get("summary") or event.get("evidence") or "failed"
-        may_be_quoted = not section.failure or "rollback" in event.get("step", event.get("name", ""))
+        text = event.text or "failed"
+        may_be_quoted = not section.failure or "rollback" in event.name
         if may_be_quoted and any(text in longer for longer in error_texts):
             continue
-        if event["event"] == "step":
+        if isinstance(event, StepEvent):
             yield _build_step_failure(event, text, section)
         else:
             yield from _build_check_failures(event, text, hosts)
 
 
-def _build_step_failure(step: Entry, text: str, section: SectionHistory) -> Failure:
+def _build_step_failure(step: StepEvent, text: str, section: SectionHistory) -> Failure:
     """Return the failure of a step whose summary is `text`. A long output moves from the message to `logs`."""
     if section.error and section.failure.get("message"):  # a step of an API raises its own error, with findings
         text = text.replace(section.error, section.failure["message"])
     failure = _parse_error_text(text)
-    failure.hosts = [step["host"]]
-    failure.steps = [step["step"]]
-    failure.blamed = frozenset(outcomes.list_blamed(step))
-    failure.is_unanswered = step["status"] == Status.UNREACHABLE
+    failure.hosts = [step.host]
+    failure.steps = [step.step]
+    failure.blamed = frozenset(step.blamed)
+    failure.is_unanswered = step.status == Status.UNREACHABLE
     if log := _get_long_output(step):
         failure.message = failure.message.replace(f": {log}", " failed")
         failure.logs = [log]
     return failure
 
 
-def _get_long_output(step: Entry) -> str:
+def _get_long_output(step: StepEvent) -> str:
     """Return the output of a step's script if it is too long for a message; otherwise ""."""
-    output: str = step.get("output", "")
+    output: str = step.output
     return output if len(output.splitlines()) > SHORT else ""
 
 
-def _build_check_failures(check: Entry, text: str, hosts: Collection[str]) -> Iterator[Failure]:
+def _build_check_failures(check: CheckEvent, text: str, hosts: Collection[str]) -> Iterator[Failure]:
     """Yield a failure for each host if the evidence is a list of `HOST: PROBLEM`, and otherwise one."""
-    hint = check.get("hint") or ""
-    blamed = frozenset(outcomes.list_blamed(check))
-    of_check = partial(Failure, hint=hint, keeps_hint=check.get("keeps_hint", False))
+    hint = check.hint or ""
+    blamed = frozenset(check.blamed)
+    of_check = partial(Failure, hint=hint, keeps_hint=check.keeps_hint)
     clauses = [clause.partition(": ") for clause in text.split("; ")]
     if all(host in hosts for host, _, _ in clauses):
         for host, _, problem in clauses:
-            yield of_check(problem, hosts=[host], claims=[check["name"]], blamed=blamed & {host})
+            yield of_check(problem, hosts=[host], claims=[check.name], blamed=blamed & {host})
     else:
-        yield of_check(text, claims=[check["name"]], blamed=blamed)
+        yield of_check(text, claims=[check.name], blamed=blamed)
 
 
 def _build_error_failure(section: SectionHistory, failures: Sequence[Failure]) -> Failure | None:
     """Return a failure for a section's error or refused gate; None if `failures` already state it."""
     parts = section.failure
     message = parts.get("message", "")
-    if refused := [gate for gate in section.gates if gate["name"] == parts.get("gate")]:
+    if refused := [gate for gate in section.gates if gate.name == parts.get("gate")]:
         return Failure(f"gate '{parts['gate']}' was not approved\n{message}".strip(), gate=refused[-1])
     if message and not any(message in failure.message for failure in failures):
         return Failure(message)
@@ -193,13 +196,13 @@ def _list_unchanged_hosts(chapter: ChapterHistory, section: SectionHistory, host
     """Return (host, state text) for each host that an apply skipped, and on which the chapter began no change."""
     if section.mode is not Mode.APPLY:
         return []
-    skipped = {step["host"] for step in section.steps if step["status"] == Status.SKIPPED}
+    skipped = {step.host for step in section.steps if step.status == Status.SKIPPED}
     touched = {item["host"] for item in section.failure.get("state", ())}
     for run in chapter.sections:
         touched |= run.begun
-        touched |= {step["host"] for step in run.steps if step["status"] == Status.CHANGED}
+        touched |= {step.host for step in run.steps if step.status == Status.CHANGED}
         if not section.failure:  # the oldest records do not show when a change began
-            touched |= {step["host"] for step in run.steps if step["status"] in (Status.FAILED, Status.UNREACHABLE)}
+            touched |= {step.host for step in run.steps if step.status in (Status.FAILED, Status.UNREACHABLE)}
     return [(host, "not changed by this section") for host in sorted((skipped & hosts) - touched)]
 
 

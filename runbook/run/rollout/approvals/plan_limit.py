@@ -8,22 +8,25 @@ from pathlib import Path
 from runbook._util.decoding import from_builtins
 from runbook.engine.gates.limit import EVENT, ChangeEffect, DiffLines, ListedChange, PlanLimit
 from runbook.engine.modes import Status
+from runbook.engine.typed_events import (
+    StepEvent,
+)
 from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.run.rollout.approvals.last_plan import applies_of
 from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
 
 
-def limit_of(plan: str, steps: Iterable[Entry], applied: Iterable[Entry]) -> PlanLimit:
+def limit_of(plan: str, steps: Iterable[StepEvent], applied: Iterable[Entry]) -> PlanLimit:
     """Build a plan's limit from its `step` events, and add the changes in the journal entries of its applies."""
     limit = PlanLimit(plan)
     for step in steps:
-        host = limit.on(step["host"])
-        for path, marks in step.get("files", {}).items():
+        host = limit.on(step.host)
+        for path, marks in step.files.items():
             host.files[path] = list(dict.fromkeys([*host.files.get(path, ()), *marks]))
-        if step["status"] == Status.WOULD_CHANGE:
-            lines = DiffLines.of(step.get("diff", ""))
-            host.listed.append(ListedChange(step["step"], lines, step.get("uncertain", False)))
+        if step.status == Status.WOULD_CHANGE:
+            lines = DiffLines.of(step.diff)
+            host.listed.append(ListedChange(step.step, lines, step.uncertain))
     for entry in applied:
         if entry["event"] == EVENT and entry["plan"] == plan:
             limit.on(entry["host"]).add(from_builtins(entry, ChangeEffect))

@@ -8,7 +8,7 @@ consequences. It is refused if its options, its input files or its SSH routes di
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
@@ -16,10 +16,13 @@ from runbook._util.hashing import file_sha256
 from runbook._util.interactive import operator
 from runbook.engine.gates.request import DiffHashes
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import (
+    ExpectedGate,
+    StepEvent,
+)
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.records import record, verification
 from runbook.records.history import History
-from runbook.records.journal import Entry
 from runbook.records.section_history import expected_gates
 from runbook.run.rollout import loaded
 from runbook.secrets import MASK
@@ -41,7 +44,7 @@ class ReviewedPlan:
 
     directory: Path
     history: History
-    gates: Sequence[Entry]
+    gates: Sequence[ExpectedGate]
 
     @classmethod
     def of(cls, directory: Path) -> Self:
@@ -92,10 +95,10 @@ class ReviewedPlan:
         return self.history.choices
 
     @property
-    def steps(self) -> list[Entry]:
+    def steps(self) -> list[StepEvent]:
         """The plan's `step` events. If its format does not mark the `uncertain` ones, all are."""
-        default = {} if self.history.traits.marks_uncertain_steps else {"uncertain": True}
-        return [default | step for section in self.history.sections for step in section.steps]
+        steps = [step for section in self.history.sections for step in section.steps]
+        return steps if self.history.traits.marks_uncertain_steps else [replace(step, uncertain=True) for step in steps]
 
     def link(self) -> dict[str, str]:
         """Return the name and the SHA-256 of the plan's record, by which the record of the apply refers to it."""
@@ -156,15 +159,15 @@ class ReviewedPlan:
 
     def consequences(self, chapter: str) -> frozenset[str]:
         """Return the hashes of the consequences that the plan approves in the chapter with this number."""
-        return frozenset(part for gate in self.gates if gate["chapter"] == chapter for part in gate["consequences"])
+        return frozenset(part for gate in self.gates if gate.chapter == chapter for part in gate.consequences)
 
     def diffs(self, chapter: str) -> DiffHashes:
         """Return the hashes of what the steps behind gates would write, in the chapter with this number."""
         hashes: set[tuple[str, str]] = set()
         for section in self.history.sections:
             for gate in section.expected:
-                if gate["chapter"] == chapter:
-                    hashes.update((step, text) for step, text in gate.get("diffs", ()))
+                if gate.chapter == chapter:
+                    hashes.update((step, text) for step, text in gate.diffs)
         return frozenset(hashes)
 
 

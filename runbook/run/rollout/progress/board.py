@@ -19,13 +19,19 @@ from rich.text import Text
 
 from runbook._util.wording import chapter_heading, clock, plural
 from runbook.engine.outcomes import Outcome
-from runbook.records.journal import Entry
+from runbook.engine.typed_events import (
+    ChapterFinished,
+    ChapterStarted,
+    SectionFinished,
+    SectionStarted,
+    StepEvent,
+    TypedEvent,
+)
 from runbook.run.rollout.progress.lines import (
     Describe,
     InOrder,
     chapter_outcome,
     coloured,
-    section_heading,
     verbose_lines,
 )
 
@@ -55,39 +61,39 @@ class Board:
     _hosts: dict[str, dict[str, Any]] = field(default_factory=dict)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def entry(self, entry: Entry) -> None:
+    def entry(self, entry: TypedEvent) -> None:
         """Update the rows of chapters and hosts from a journal entry, and pass the entry to `order` for printing.
 
         Its lines, if it has any, appear above the table: at once, or when the chapters that started earlier have ended.
         """
         with self._lock:
-            chapter = next((row for row in reversed(self._chapters) if row.number == entry.get("chapter")), None)
-            match entry["event"]:
-                case "chapter_started":
-                    title = chapter_heading(entry["chapter"], entry["title"])
-                    self._chapters.append(_Chapter(entry["chapter"], title, time.monotonic()))
+            chapter = next((row for row in reversed(self._chapters) if row.number == entry.chapter), None)
+            match entry:
+                case ChapterStarted():
+                    title = chapter_heading(entry.chapter, entry.title)
+                    self._chapters.append(_Chapter(entry.chapter, title, time.monotonic()))
                     self._clear_hosts(entry)  # removes the row that showed the start of its kernel
-                case "chapter_finished":
+                case ChapterFinished():
                     self._clear_hosts(entry)
                     if chapter:
-                        chapter.ended, chapter.outcome = time.monotonic(), Outcome(entry["outcome"])
+                        chapter.ended, chapter.outcome = time.monotonic(), Outcome(entry.outcome)
                         chapter.outcome_text = chapter_outcome(entry)
-                case "section_started" if chapter:
-                    chapter.section = section_heading(entry)
-                case "section_finished":
+                case SectionStarted() if chapter:
+                    chapter.section = entry.heading
+                case SectionFinished():
                     self._clear_hosts(entry)
                     if chapter:
                         chapter.section = ""
-                case "step":
-                    self._hosts.pop(entry["host"], None)
+                case StepEvent():
+                    self._hosts.pop(entry.host, None)
         self.order.add(entry, self._print_entry)
 
-    def _clear_hosts(self, entry: Entry) -> None:
+    def _clear_hosts(self, entry: TypedEvent) -> None:
         """Remove the host rows that belong to the chapter of `entry`, or to no chapter."""
-        own = (None, entry.get("chapter"))
+        own = (None, entry.chapter)
         self._hosts = {name: event for name, event in self._hosts.items() if event.get("chapter") not in own}
 
-    def _print_entry(self, entry: Entry) -> None:
+    def _print_entry(self, entry: TypedEvent) -> None:
         for line in self.describe(entry):
             self.console.print(line, soft_wrap=True)
 

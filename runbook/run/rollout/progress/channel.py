@@ -13,15 +13,20 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 from runbook._util import sockets
-from runbook.records.journal import Entry, Tail
+from runbook.engine.typed_events import TypedEvent, decode
+from runbook.records.journal import Tail
 from runbook.run.rollout.pulse import Pulse
 
 LONGEST = 1000
 """Maximum number of characters shown of a step's text: the evidence of a check may be long."""
 SHOWN = ("event", "chapter", "section", "host", "done", "total", "stage")
 """Fields of a progress event that the display uses, besides `step`. Others may be too large for a datagram."""
-PAUSED = "paused"
-"""The event that a view gets before a person is asked. It is in no journal."""
+
+
+class Paused(TypedEvent):
+    """The event that a view gets before a person is asked. It is in no journal."""
+
+
 VARIABLE = "RUNBOOK_PROGRESS"
 """Environment variable that passes the path of a rollout's socket to its Jupyter kernels."""
 
@@ -67,7 +72,7 @@ class Channel:
 class View(Protocol):
     """A display of the progress of a rollout."""
 
-    def entry(self, entry: Entry) -> None:
+    def entry(self, entry: TypedEvent) -> None:
         """Show an entry of the journal."""
 
     def progress(self, event: dict[str, Any]) -> None:
@@ -138,13 +143,13 @@ class ProgressServer:
     def _show_entries(self) -> None:
         for entry in self._tail.read():
             self._beat_chapter_pulse(entry)
-            self._view.entry(entry)
+            self._view.entry(decode(entry))
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
         """Show the pending journal entries, then keep the view off the terminal during the `with` block."""
         with self._showing:
             self._show_entries()
-            self._view.entry({"event": PAUSED})
+            self._view.entry(Paused())
             with self._cleared():
                 yield

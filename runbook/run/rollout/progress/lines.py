@@ -12,16 +12,27 @@ from runbook._util.wording import chapter_ending, chapter_name, duration
 from runbook.engine import outcomes
 from runbook.engine.modes import Status, Verdict
 from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    ChapterFinished,
+    ChapterStarted,
+    CheckEvent,
+    GateEvent,
+    NoteEvent,
+    SectionFinished,
+    SectionSkipped,
+    StepEvent,
+    Stopped,
+    TypedEvent,
+)
 from runbook.events import NoteLevel
 from runbook.records.briefing.shown import name_hosts
-from runbook.records.journal import Entry
-from runbook.run.rollout.progress.channel import PAUSED
+from runbook.run.rollout.progress.channel import Paused
 from runbook.views.marks import MARKS
 
 HELD = 60.0
 """Seconds after which a log stops waiting for further hosts with the same change."""
 
-Describe = Callable[[Entry], Iterable[Text]]
+Describe = Callable[[TypedEvent], Iterable[Text]]
 """Returns the lines to print when an entry is appended to the journal."""
 
 
@@ -29,17 +40,17 @@ class UrgentLines:
     """Gives a line to the notes that cannot wait for the end: those marked so, and all before a gate's question."""
 
     def __init__(self) -> None:
-        self._waiting: list[Entry] = []
+        self._waiting: list[TypedEvent] = []
 
-    def __call__(self, entry: Entry) -> Iterator[Text]:
-        """Yield an `at_once` note now. Store other notes, except details, and yield them at the next `PAUSED`."""
-        if entry["event"] == PAUSED:
+    def __call__(self, event: TypedEvent) -> Iterator[Text]:
+        """Yield an `at_once` note now. Store other notes, except details, and yield them at the next `Paused`."""
+        if isinstance(event, Paused):
             while self._waiting:
                 yield from verbose_lines(self._waiting.pop(0))
-        elif entry["event"] == "note" and entry.get("at_once"):
-            yield from verbose_lines(entry)
-        elif entry["event"] == "note" and entry.get("level") != NoteLevel.DETAIL:
-            self._waiting.append(entry)
+        elif isinstance(event, NoteEvent) and event.at_once:
+            yield from verbose_lines(event)
+        elif isinstance(event, NoteEvent) and event.level != NoteLevel.DETAIL:
+            self._waiting.append(event)
 
 
 class BriefLines:
@@ -47,99 +58,92 @@ class BriefLines:
 
     def __init__(self, hosts: Sequence[str]) -> None:
         self._hosts = hosts
-        self._held: dict[str, list[Entry]] = {}  # by the label of the step
+        self._held: dict[str, list[StepEvent]] = {}  # by the label of the step
         self._held_since = 0.0
         self._urgent = UrgentLines()
 
-    def __call__(self, entry: Entry) -> Iterator[Text]:
+    def __call__(self, event: TypedEvent) -> Iterator[Text]:
         """Yield the lines that are due. Changes are held until a section's end, a pause, or `HELD` seconds."""
-        event = entry["event"]
-        if event == "step" and entry["status"] == Status.CHANGED:
-            self._hold_step(entry)
-        is_break = event in ("section_finished", "chapter_finished", "stopped", PAUSED)
+        if isinstance(event, StepEvent) and event.status == Status.CHANGED:
+            self._hold_step(event)
+        is_break = isinstance(event, SectionFinished | ChapterFinished | Stopped | Paused)
         if is_break or time.monotonic() - self._held_since >= HELD:
             yield from self._flush_held_steps()
-        if event == "chapter_finished":
-            yield coloured(Outcome(entry["outcome"]), _describe_chapter_end(entry))
-        yield from self._urgent(entry)
+        if isinstance(event, ChapterFinished):
+            yield coloured(Outcome(event.outcome), _describe_chapter_end(event))
+        yield from self._urgent(event)
 
-    def _hold_step(self, step: Entry) -> None:
+    def _hold_step(self, step: StepEvent) -> None:
         if not self._held:
             self._held_since = time.monotonic()
-        self._held.setdefault(step["step"], []).append(step)
+        self._held.setdefault(step.step, []).append(step)
 
     def _flush_held_steps(self) -> Iterator[Text]:
         """Yield one line per held step label, with all hosts that it changed, and empty the buffer."""
         held, self._held = self._held, {}
         for label, steps in held.items():
-            parts = ["changed", name_hosts((step["host"] for step in steps), self._hosts), label]
-            summaries = {step.get("summary", "").partition("\n")[0] for step in steps}
+            parts = ["changed", name_hosts((step.host for step in steps), self._hosts), label]
+            summaries = {step.summary.partition("\n")[0] for step in steps}
             if len(summaries) == 1:
                 parts += filter(None, summaries)
             yield Text(f"  {': '.join(parts)}")
 
 
-def verbose_lines(entry: Entry) -> Iterator[Text]:
+def verbose_lines(event: TypedEvent) -> Iterator[Text]:
     """Yield a line for each chapter, section, check, gate and note, and for each step that is not `ok` or skipped."""
-    if line := line_of(entry):
+    if line := line_of(event):
         yield line
 
 
-def line_of(entry: Entry) -> Text | None:
+def line_of(event: TypedEvent) -> Text | None:
     """Return the log line for an entry of the journal; None for entries that are not shown."""
-    match entry["event"]:
-        case "chapter_started":
-            return Text(f"{chapter_name(entry['chapter'], entry['title'])} ({entry['mode']})", style="bold")
-        case "chapter_finished":
-            outcome = Outcome(entry["outcome"])
-            reason = f": {entry['reason']}" if outcome is Outcome.DIED else ""  # a failure was shown with its section
-            remarks = f" ({'; '.join(entry['remarks'])})" if entry.get("remarks") else ""
-            return coloured(outcome, f"{_describe_chapter_end(entry)}{reason}{remarks}")
-        case "section_finished":
-            outcome = Outcome(entry["outcome"])
-            text = f"  {section_heading(entry)}: {_describe_section_end(entry)} ({duration(entry['seconds'])})"
+    match event:
+        case ChapterStarted():
+            return Text(f"{chapter_name(event.chapter, event.title)} ({event.mode})", style="bold")
+        case ChapterFinished():
+            outcome = Outcome(event.outcome)
+            reason = f": {event.reason}" if outcome is Outcome.DIED else ""  # a failure was shown with its section
+            remarks = f" ({'; '.join(event.remarks)})" if event.remarks else ""
+            return coloured(outcome, f"{_describe_chapter_end(event)}{reason}{remarks}")
+        case SectionFinished():
+            outcome = Outcome(event.outcome)
+            text = f"  {event.heading}: {_describe_section_end(event)} ({duration(event.seconds)})"
             return coloured(outcome, text)
-        case "section_skipped":
-            return Text(f"  {entry['section']} {entry['title']}: {entry['reason']}", style="dim")
-        case "step" if Status(entry["status"]) not in (Status.OK, Status.SKIPPED):
-            return Text(f"    {entry['status']}: {outcomes.describe(entry)}")
-        case "check":
-            verdict = outcomes.verdict(entry)
-            word = verdict.upper() if verdict is Verdict.FAILS else outcomes.verdict_text(entry)
-            return Text(f"    {word}: {outcomes.describe(entry)}")
-        case "gate":
-            return Text(f"    gate {entry['name']}: {entry['answer']} {entry.get('how', entry['by'])}".rstrip())
-        case "note" if entry.get("level") in (NoteLevel.WARNING, NoteLevel.UNFINISHED):
-            return Text(f"⚠ {entry['text']}", style="yellow")
-        case "note":
-            return Text(f"note: {entry['text']}")
-        case "stopped":
-            return Text(f"stopped: {entry['reason']}", style="bold red")
+        case SectionSkipped():
+            return Text(f"  {event.section} {event.title}: {event.reason}", style="dim")
+        case StepEvent() if event.status not in (Status.OK, Status.SKIPPED):
+            return Text(f"    {event.status}: {outcomes.describe(event)}")
+        case CheckEvent():
+            verdict = event.verdict
+            word = verdict.upper() if verdict is Verdict.FAILS else event.verdict_text
+            return Text(f"    {word}: {outcomes.describe(event)}")
+        case GateEvent():
+            return Text(f"    gate {event.name}: {event.answer} {event.how or event.by}".rstrip())
+        case NoteEvent() if event.level in (NoteLevel.WARNING, NoteLevel.UNFINISHED):
+            return Text(f"⚠ {event.text}", style="yellow")
+        case NoteEvent():
+            return Text(f"note: {event.text}")
+        case Stopped():
+            return Text(f"stopped: {event.reason}", style="bold red")
     return None
 
 
-def section_heading(entry: Entry) -> str:
-    """Return the number and the title of a section's entry. A cell's section has only a title."""
-    return " ".join(filter(None, [entry["section"], entry["title"]]))
-
-
-def chapter_outcome(entry: Entry) -> str:
-    """Return the outcome of a `chapter_finished` entry as it is shown."""
-    if entry["outcome"] == Outcome.DIED and entry.get("interruption"):
+def chapter_outcome(event: ChapterFinished) -> str:
+    """Return the outcome of a chapter as it is shown."""
+    if event.outcome == Outcome.DIED and event.interruption:
         return outcomes.INTERRUPTED
-    return str(entry["outcome"])
+    return event.outcome
 
 
-def _describe_chapter_end(entry: Entry) -> str:
-    return chapter_ending(entry["chapter"], entry.get("title", ""), chapter_outcome(entry))
+def _describe_chapter_end(event: ChapterFinished) -> str:
+    return chapter_ending(event.chapter, event.title, chapter_outcome(event))
 
 
-def _describe_section_end(entry: Entry) -> str:
-    """Return the outcome of a `section_finished` entry, with its error or what it left out."""
-    outcome: str = entry["outcome"]
-    omissions: str = entry.get("omissions", "")
-    if entry.get("error"):
-        return f"{outcome}: {entry['error']}"
+def _describe_section_end(event: SectionFinished) -> str:
+    """Return the outcome of a section, with its error or what it left out."""
+    outcome, omissions = event.outcome, event.omissions
+    if event.error:
+        return f"{outcome}: {event.error}"
     if not omissions:
         return outcome
     if outcome == Outcome.NOT_EVALUATED:  # the omissions also state whether its checks apply
@@ -160,15 +164,15 @@ class InOrder:
         self._held: dict[str, list[Callable[[], None]]] = {}  # by chapter, in the order of their start
         self._ended: set[str] = set()
 
-    def add(self, entry: Entry, show: Callable[[Entry], None]) -> None:
-        """Call `show` with the entry now, or, for a held chapter, once all earlier chapters have ended."""
-        if entry["event"] == "stopped":
+    def add(self, event: TypedEvent, show: Callable[[TypedEvent], None]) -> None:
+        """Call `show` with the event now, or, for a held chapter, once all earlier chapters have ended."""
+        if isinstance(event, Stopped):
             self.close()
-        if (number := entry.get("chapter", "")) not in self._numbers:
-            show(entry)
+        if (number := event.chapter) not in self._numbers:
+            show(event)
             return
-        self._held.setdefault(number, []).append(partial(show, entry))
-        if entry["event"] == "chapter_finished":
+        self._held.setdefault(number, []).append(partial(show, event))
+        if isinstance(event, ChapterFinished):
             self._ended.add(number)
         self._show_due_entries()
 

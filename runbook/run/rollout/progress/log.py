@@ -10,9 +10,17 @@ from rich.console import Console
 from rich.text import Text
 
 from runbook._util.wording import chapter_name, clock
-from runbook.records.journal import Entry
-from runbook.run.rollout.progress.channel import PAUSED
-from runbook.run.rollout.progress.lines import Describe, InOrder, section_heading, verbose_lines
+from runbook.engine.typed_events import (
+    ChapterFinished,
+    ChapterStarted,
+    CheckEvent,
+    SectionFinished,
+    SectionStarted,
+    StepEvent,
+    TypedEvent,
+)
+from runbook.run.rollout.progress.channel import Paused
+from runbook.run.rollout.progress.lines import Describe, InOrder, verbose_lines
 from runbook.views.reminder import Reminder
 
 
@@ -27,15 +35,15 @@ class PlainProgress:
         self._describe = describe
         self._order = order or InOrder()
         self._began = time.monotonic()
-        self._places: dict[str | None, str] = {}  # the section or the name of each running chapter, by its number
-        self._work: dict[str | None, str] = {}  # the latest progress in that place
+        self._places: dict[str, str] = {}  # the section or the name of each running chapter, by its number
+        self._work: dict[str, str] = {}  # the latest progress in that place
         self._is_asking = False
         self._lock = threading.Lock()
         self.reminder = Reminder(
             self._describe_work, lambda text: self._print_with_time(Text(f"  {text} ...", style="dim"))
         )
 
-    def entry(self, entry: Entry) -> None:
+    def entry(self, entry: TypedEvent) -> None:
         """Track the running section for reminders. Print the entry's lines now, or once earlier chapters have ended."""
         with self._lock:
             self._track_entry(entry)
@@ -47,21 +55,21 @@ class PlainProgress:
         if event.get("total"):
             text += f" ({event['done'] / event['total']:.0%})"
         with self._lock:
-            self._work[event.get("chapter")] = text
+            self._work[event.get("chapter") or ""] = text
 
-    def _track_entry(self, entry: Entry) -> None:
+    def _track_entry(self, entry: TypedEvent) -> None:
         """Update the stored section and progress of the entry's chapter, and whether a person is being asked."""
-        chapter = entry.get("chapter")
-        self._is_asking = entry["event"] == PAUSED
-        match entry["event"]:
-            case "chapter_started":
-                self._places[chapter] = chapter_name(entry["chapter"], entry["title"])
-            case "section_started":
-                self._places[chapter] = section_heading(entry)
+        chapter = entry.chapter
+        self._is_asking = isinstance(entry, Paused)
+        match entry:
+            case ChapterStarted():
+                self._places[chapter] = chapter_name(entry.chapter, entry.title)
+            case SectionStarted():
+                self._places[chapter] = entry.heading
                 self._work.pop(chapter, None)
-            case "step" | "check" | "section_finished":
+            case StepEvent() | CheckEvent() | SectionFinished():
                 self._work.pop(chapter, None)
-            case "chapter_finished":
+            case ChapterFinished():
                 self._places.pop(chapter, None)
                 self._work.pop(chapter, None)
 
@@ -73,9 +81,9 @@ class PlainProgress:
             for chapter, place in self._places.items():
                 if work := self._work.get(chapter):
                     return f"{place}: {work}"
-            return next(iter(self._places.values()), self._work.get(None, "between chapters"))
+            return next(iter(self._places.values()), self._work.get("", "between chapters"))
 
-    def _print_entry(self, entry: Entry) -> None:
+    def _print_entry(self, entry: TypedEvent) -> None:
         for line in self._describe(entry):
             self._print_with_time(line)
 

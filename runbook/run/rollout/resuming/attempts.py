@@ -11,7 +11,8 @@ from typing import Any, Self
 
 from runbook._util.wording import first
 from runbook.engine.modes import Mode
-from runbook.engine.outcomes import Outcome, is_omitted, of_event
+from runbook.engine.outcomes import Outcome, of_event
+from runbook.engine.typed_events import ResultEvent
 from runbook.errors import ParameterError, Problem, RecordError
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.processes import Process
@@ -144,9 +145,11 @@ class Resumption:
         if section.attempt < self._valid_from or not section.ended_well:
             return False
         hosts = scope_of(self.history).hosts
-        steps = (step for step in section.steps if not hosts or step["host"] in hosts)
+        steps = (step for step in section.steps if not hosts or step.host in hosts)
         is_skipped = section.worst is Outcome.SKIPPED
-        return not is_skipped and not any(map(is_omitted, (*steps, *section.checks, *section.gates)))
+        results: list[ResultEvent] = [*steps, *section.checks]
+        is_whole = not section.refusals and not any(event.is_omitted for event in results)
+        return is_whole and not is_skipped
 
     def set_aside(self, notebook: str) -> None:
         """Move a chapter's executed notebook to the previous attempt's directory, before the chapter runs again."""
@@ -190,7 +193,7 @@ def failed_part(directory: Path, history: History) -> Scope:
         raise RecordError(f"{directory}: --retry-failed does not apply to the operation {history.operation}", hint)
     failed = [chapter for chapter in history.chapters if chapter.outcome.is_failure]
     steps = (step for chapter in failed for section in chapter.counted for step in section.steps)
-    names = {step["host"] for step in steps if of_event(step, history.mode) is Outcome.FAILED}
+    names = {step.host for step in steps if of_event(step, history.mode) is Outcome.FAILED}
     hosts = tuple(name for name in history.hosts if name in names)
     if not hosts:
         raise RecordError(f"{directory}: no host failed in this rollout", hint)
@@ -217,9 +220,9 @@ def unfinished(history: History, retry: Scope) -> list[str]:
         else:
             steps = ((section, step) for section in chapter.counted for step in section.steps)
             lines += [
-                f"section {section.number}: {step['host']}: {step['step']}"
+                f"section {section.number}: {step.host}: {step.step}"
                 for section, step in steps
-                if step["host"] not in retry.hosts and of_event(step, history.mode) is Outcome.FAILED
+                if step.host not in retry.hosts and of_event(step, history.mode) is Outcome.FAILED
             ]
     if later := _list_selected_chapters(history)[len(history.chapters) :]:
         noun = "chapters" if len(later) > 1 else "chapter"

@@ -34,7 +34,7 @@ def note_left_out(site: Site, recording: Recording) -> list[str]:
 def apps_left_out(site: Site, history: History) -> list[str]:
     """Return a line for each chapter with own apps that have no result in a record, or only that they were skipped."""
     steps = (step for section in history.sections for step in section.steps)
-    reached = {step["step"] for step in steps if step["status"] != Status.SKIPPED}
+    reached = {step.step for step in steps if step.status != Status.SKIPPED}
     missing = defaultdict(list)
     for key, chapter in own_apps(site).items():
         if f"app /{key}" not in reached:

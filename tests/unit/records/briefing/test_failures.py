@@ -7,6 +7,7 @@ import pytest
 from runbook.engine import checks
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import decode
 from runbook.errors import RERUN, ApplyFailed, DeploymentFailed, GateRefused, ParameterError, Problem, StepFailed
 from runbook.events import subscribe
 from runbook.records.briefing import failures
@@ -56,7 +57,7 @@ def of_steps(hint=RERUN, **parts):
 def parts_of(error, events):
     history = SectionHistory("5.1", "Docker", Mode.APPLY)
     for event in events:
-        history.add(event)
+        history.add(decode(event))
     return failure_parts(error, SITE, [history])
 
 
