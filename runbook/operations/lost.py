@@ -29,7 +29,7 @@ from runbook.operations.arguments import Validation
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.machines import is_numeric, without_port
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.instances.checks import views_of
+from runbook.services.marathon.questions import instance_views
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.registry.usage import images_from
@@ -257,8 +257,7 @@ def _ask_marathon_instances(site: Site) -> list[InstanceView]:
     """Return each Marathon instance's own address and the leader that it names; [] if the site has no Marathon."""
     if not site.having("marathon"):
         return []
-    with Marathon.of(site) as marathon:
-        return views_of(site, marathon)
+    return instance_views(Cluster(site))
 
 
 def _find_signs_in_marathon(views: Sequence[InstanceView], lost: Mapping[str, str]) -> Iterator[str]:

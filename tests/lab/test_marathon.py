@@ -14,7 +14,7 @@ from runbook.engine.modes import Status
 from runbook.errors import ChapterFailed, GateRefused, NotFound
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.questions import marathon_instances
 from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.chapter import ZooKeeper
@@ -94,7 +94,7 @@ def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
     others = [other for other in lab.nodes if other is not node]
     for other in others:
         ask(other, "systemctl stop marathon")
-    wait_for(lambda: Instances.ask(site).leader == node.name)
+    wait_for(lambda: marathon_instances(Cluster(site)).leader == node.name)
     for other in others:
         ask(other, "systemctl start marathon")
     wait_for(lambda: is_settled(site))
@@ -105,7 +105,7 @@ def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
 
     lab.kill(node)
     try:
-        wait_for(lambda: Instances.ask(site).led().holds)
+        wait_for(lambda: marathon_instances(Cluster(site)).led().holds)
 
         def replaced() -> bool:
             with Marathon.of(site) as marathon:

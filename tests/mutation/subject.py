@@ -27,6 +27,7 @@ AREAS = {
         "services/mesos/master/checks.py catching_up find_voting _read_logged_vote _may_be_copying",
         "services/mesos/master/guards.py",
         "services/marathon/instances/checks.py can_spare is_back order",
+        "services/marathon/guards.py can_spare",
         "operations/members/masters.py",
         "operations/members/transition.py stages check_id _find_unsafe_changes _find_unsafe_ids",
         "engine/restarting/rolling.py",

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ServiceError, UnexpectedAnswer
 from runbook.operations.adopt.reports import marathon_at
 from runbook.operations.adopt.survey import zookeeper_url
@@ -21,7 +22,7 @@ from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.machines import is_relative, without_port
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import members_of
+from runbook.services.marathon.questions import election_members
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.election import Election, read_election
 from runbook.services.mesos.model import ClusterState, FrameworkRecord
@@ -89,7 +90,7 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
     instances: list[str] = []
     if has_members:
         with lists.asking("the instances of Marathon"):
-            instances = [instance.address for instance in members_of(site)]
+            instances = [instance.address for instance in election_members(Cluster(site))]
             lists.daemons["marathon"] = []
     marathon_framework = _find_marathon_framework(frameworks, instances)
     if marathon_framework is not None and not instances:
@@ -181,6 +182,6 @@ def _find_marathon_instances(site: Site, framework: FrameworkRecord) -> list[str
     if url := zookeeper_url((info.get("zookeeper_config") or {}).get("zk") or ""):
         moved = site.model_copy(update={"marathon": site.marathon.model_copy(update={"zk_path": url[1]})})
         with suppress(ServiceError):  # a silent ZooKeeper has been noted
-            if members := members_of(moved):
+            if members := election_members(Cluster(moved)):
                 return [member.address for member in members]
     return [info["leader"] or address]

@@ -11,6 +11,7 @@ from typing import Annotated
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, CheckResult, wait_for
 from runbook.engine.gates.limit import part_of_a_change
 from runbook.engine.hosts import Hosts
@@ -31,9 +32,9 @@ from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.apps.next_start import require_images
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import Instances
 from runbook.services.marathon.instances.stalls import none_stalled
 from runbook.services.marathon.instances.steps import restart_stalled
+from runbook.services.marathon.questions import marathon_instances
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary, foresee_canary
 from runbook.site import HostParameters, Site
@@ -117,7 +118,7 @@ class FailoverDrill(Operation):
             self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault", routine=True))
             return healthy
         scenario = self._get_approved_scenario()
-        observer = Observer(self.site, Instances.ask(self.site).aliases)
+        observer = Observer(self.site, marathon_instances(Cluster(self.site)).aliases)
         with observer.running(), part_of_a_change():  # the gate has shown the whole drill
             try:
                 fault = self._inject_fault(scenario, observer)

@@ -22,9 +22,8 @@ from runbook.operations.drain.placement import DrainForecast, TaskMove, conseque
 from runbook.operations.drain.plan import ending_tasks, leaving_data
 from runbook.operations.drills.removal import Removals
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import minor_version
-from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.questions import leader_info, marathon_instances
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import duration, flag_value
 from runbook.services.mesos.questions import master_ensemble, slave_registrations
@@ -83,12 +82,11 @@ class ClusterSnapshot:
         registrations = slave_registrations(Cluster(site))
         tick: float = max(site.values_in_use("zookeeper.tick_time")) / 1000
         zookeeper = next((member.host for member in zookeeper_ensemble(Cluster(site)).leaders), None)
-        master, marathon = master_ensemble(Cluster(site)).leader, Instances.ask(site).leader
+        master, marathon = master_ensemble(Cluster(site)).leader, marathon_instances(Cluster(site)).leader
         if not (zookeeper and master and marathon and registrations.cluster):
             raise NoLeader("ZooKeeper, Mesos or Marathon has no leader", "run the operation cluster_check")
         flags = registrations.cluster.flags
-        with Marathon.of(site) as client:
-            info = client.info()
+        info = leader_info(Cluster(site))
         session = info["zookeeper_config"].get("zk_session_timeout", 10_000) / 1000
 
         def expiry(timeout: float) -> float:

@@ -33,9 +33,9 @@ from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import Instances
 from runbook.services.marathon.instances.steps import flag_source as marathon_flags
 from runbook.services.marathon.instances.steps import restart_stalled
+from runbook.services.marathon.questions import marathon_instances
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import SLAVE, flag_source, replicated_log
 from runbook.services.mesos.host_names import host_names
@@ -152,8 +152,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                     guard=lambda _, stop: before_interruption(site, stop),
                 ),
             ],
-            before=lambda host: Instances.ask(site).can_spare(host.name),
-            until=lambda host: Instances.ask(site).led(),
+            before=lambda host: marathon_instances(Cluster(site)).can_spare(host.name),
+            until=lambda host: marathon_instances(Cluster(site)).led(),
         )
         return self.changes()
 

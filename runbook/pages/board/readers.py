@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from runbook._util.wording import duration
+from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import ServiceError
 from runbook.hosts.facts import Unknown
 from runbook.pages.board.sources import Publish
@@ -25,15 +26,14 @@ from runbook.pages.board.state import (
 )
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
-from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.waiting import summary
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.rules.scheduling import find_dying_apps
 from runbook.services.mesos.client import Masters
-from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import names_of_slaves
+from runbook.services.mesos.questions import election
 from runbook.site import Site
 
 if TYPE_CHECKING:
@@ -50,10 +50,10 @@ EXPLAINED = 20
 
 def mesos_masters(site: Site, masters: Masters) -> MastersState:
     """Ask each master, and ZooKeeper for the replicas of the registry's log."""
-    views, election = masters.views(), None
-    with suppress(ServiceError), session_of(site, timeout=5.0) as zookeeper:
-        election = read_election(zookeeper, site.mesos.zk_path)
-    return MastersState(views, None if election is None else len(election.replicas), site.quorum, election)
+    views, listed = masters.views(), None
+    with suppress(ServiceError):
+        listed = election(ExaminedCluster(site))
+    return MastersState(views, None if listed is None else len(listed.replicas), site.quorum, listed)
 
 
 def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:

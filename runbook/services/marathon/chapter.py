@@ -38,8 +38,16 @@ from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.marathon.definitions import App, app_from_file, app_of
 from runbook.services.marathon.instances import restore_guard, steps
-from runbook.services.marathon.instances.checks import Instances, MarathonFramework, StoredState
+from runbook.services.marathon.instances.checks import Instances
 from runbook.services.marathon.normal_form import app_id
+from runbook.services.marathon.questions import (
+    app_if_deployed,
+    defined_apps,
+    deployed_app,
+    leader_info,
+    marathon_framework,
+    stored_state,
+)
 from runbook.services.marathon.tables import apps_table, list_apps, placed_tasks, tasks_table
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.questions import slave_registrations
@@ -223,8 +231,7 @@ class MarathonChapter(ChapterWithApps):
     def show_apps(self) -> Table:
         """4.3: return a table of all apps. Those that are not in the parameters are marked, but not as drift."""
         try:
-            with Marathon.of(self.site) as marathon:
-                apps = [app for app in marathon.apps() if not temporary.is_temporary(app)]
+            apps = [app for app in defined_apps(Cluster(self.site)) if not temporary.is_temporary(app)]
         except ServiceError as error:
             return self._live("apps", Table(apps_table([]), record_unavailable(self.mode, error)))
         foreign = undeclared(self.site, (app["id"] for app in apps))
@@ -349,7 +356,7 @@ class MarathonChapter(ChapterWithApps):
 
         For a leader that this run leaves out, differing settings only emit a warning.
         """
-        framework = MarathonFramework.ask(self.site)
+        framework = marathon_framework(Cluster(self.site))
         leader = self._ask_instances().leader if framework.settings else None
         if leader is None or self.hosts().targets.include(leader):
             return framework.registered()
@@ -366,9 +373,8 @@ class MarathonChapter(ChapterWithApps):
     def _probe_znode_sizes(self) -> CheckOutcome:
         """Check that each znode of Marathon is below 400 KB. In a plan, raise ServiceError if no Marathon answers."""
         if self.mode is Mode.PLAN:
-            with Marathon.of(self.site) as marathon:
-                marathon.info()  # raises if there is no Marathon yet, and so no data
-        return StoredState.ask(self.site).within_limit()
+            leader_info(Cluster(self.site))  # raises if there is no Marathon yet, and so no data
+        return stored_state(Cluster(self.site)).within_limit()
 
     def _deploy_definition(self, app: App) -> ApplyResult:
         """Plan, apply or verify an app. With drills on, the demonstration `hello` keeps its number of instances."""
@@ -407,8 +413,7 @@ class MarathonChapter(ChapterWithApps):
     def _has_own_hello(self) -> bool:
         """Ask Marathon whether it has an app `hello` that is not the demonstration; False during an election."""
         try:
-            with Marathon.of(self.site) as marathon:
-                app = marathon.find(HELLO)
+            app = app_if_deployed(Cluster(self.site), HELLO)
         except ELECTING:
             return False  # the step waits for a leader, and has a gate if it ends tasks
         return app is not None and not app_chapters.is_demonstration(HELLO, app)
@@ -447,15 +452,13 @@ class MarathonChapter(ChapterWithApps):
                     return CheckOutcome(False, f"no task of {temporary.COMMAND} is running")
                 killed.append((drill, drill.kill(self.hosts())))
             ((drill, pid),) = killed
-            with Marathon.of(self.site) as marathon:
-                return drill.replaced(marathon.app(temporary.COMMAND), pid)
+            return drill.replaced(deployed_app(Cluster(self.site), temporary.COMMAND), pid)
 
         kill = declare_kill(temporary.COMMAND)
         return self._prove("a task that crashes comes back", probe, deadline=120.0, again=again, also=[kill])
 
     def _prepare_drill(self, name: str) -> CrashDrill | None:
-        with Marathon.of(self.site) as marathon:
-            return CrashDrill.of(marathon.app(name), host_names(self.site))
+        return CrashDrill.of(deployed_app(Cluster(self.site), name), host_names(self.site))
 
     def _build_crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
         """Return the gate request for the kill, if any. For an app without data, it may be worded as the plan

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from runbook.cluster.cluster import Cluster
 from runbook.cluster.daemon import Comparison, Daemon
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.change import Change
@@ -23,11 +24,13 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.common.http.client import Timeouts
+from runbook.services.marathon import guards
 from runbook.services.marathon.apps import next_start
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances import checks, stalls, steps
+from runbook.services.marathon.instances import stalls, steps
 from runbook.services.marathon.instances.checks import Instances
 from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.questions import marathon_instances
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.versions.inventory import Inventory
@@ -164,10 +167,10 @@ class MarathonDaemon(Daemon):
 
     def ask_instances(self) -> Instances:
         """Return the state of all instances. In plan mode, ZooKeeper is asked only if an instance answers."""
-        return Instances.ask(self.site, ask_zookeeper=self.hosts.mode is not Mode.PLAN)
+        return marathon_instances(Cluster(self.site), ask_zookeeper=self.hosts.mode is not Mode.PLAN)
 
     def _ask_during_restart(self) -> Instances:
-        return Instances.ask(self.site, renamable=self._renamable)
+        return marathon_instances(Cluster(self.site), renamable=tuple(self._renamable))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return self.ask_instances().order(hosts)
@@ -176,10 +179,10 @@ class MarathonDaemon(Daemon):
         return steps.no_instance_ran(self.hosts)
 
     def can_spare(self, host: HostParameters) -> CheckOutcome:
-        return checks.can_spare(self.hosts, host, self._ask_during_restart())
+        return guards.can_spare(self.hosts, host, self._ask_during_restart())
 
     def can_rejoin(self, host: HostParameters) -> CheckOutcome:
-        return checks.can_rejoin(self.site, host.name, self.hosts)
+        return guards.can_rejoin(self.site, host.name, self.afresh)
 
     def works(self, host: HostParameters) -> CheckOutcome:
         return self._ask_during_restart().is_back(host.name)
@@ -188,7 +191,7 @@ class MarathonDaemon(Daemon):
         return self._ask_during_restart().are_back(hosts)
 
     def is_complete(self) -> CheckOutcome:
-        return Instances.ask(self.site).complete()
+        return marathon_instances(Cluster(self.site)).complete()
 
     def count_tasks(self) -> Mapping[str, int]:
         """Return the number of live tasks by app; empty if Marathon is absent or does not answer."""

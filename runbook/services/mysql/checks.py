@@ -18,16 +18,17 @@ from typing import Any
 
 import pandas as pd
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import NOT_ANSWERING, CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.hosts.ssh.silence import list_silent_hosts
 from runbook.services.common.host_data import SANDBOX
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonTask, seconds
 from runbook.services.marathon.normal_form import BRIDGE, app_id, docker_of, normal_form, volumes_of
+from runbook.services.marathon.questions import deployed_app
 from runbook.services.marathon.tables import Task, placed_tasks
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
@@ -97,8 +98,7 @@ class Placement:
 def runs(hosts: Hosts) -> CheckOutcome:
     """Check that a healthy task runs on the host with the data, in a container that matches the app's definition."""
     place, host = Placement.find(hosts.site), DataHost.ask(hosts)
-    with Marathon.of(hosts.site) as marathon:
-        app = marathon.app(hosts.site.mysql.app)
+    app = deployed_app(Cluster(hosts.site), hosts.site.mysql.app)
     outcome = placed(hosts.site, place, host, has_health_check=bool(app.get("healthChecks")))
     if not outcome.holds:
         return outcome

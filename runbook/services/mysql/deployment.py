@@ -8,6 +8,7 @@ from functools import partial
 
 import pandas as pd
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.hosts import Hosts
@@ -17,6 +18,7 @@ from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, AppDifference, tied_to
+from runbook.services.marathon.questions import defined_apps
 from runbook.services.mysql import logins
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.host_cache import has_tcp_check
@@ -83,8 +85,7 @@ class DeployedMySql(DeployedApp):
         if self.site.mysql.volume is None:
             return change
         target = DataPlace(data_host(self.site).name, self.site.mysql.volume)
-        with Marathon.of(self.site) as marathon:
-            places = DataPlaces.ask(self.hosts, DataHost.ask(self.hosts), marathon.apps())
+        places = DataPlaces.ask(self.hosts, DataHost.ask(self.hosts), defined_apps(Cluster(self.site)))
         others = places.other_than(target)
         if target not in places.initialised or not others:  # the prerequisites refuse an empty target beside data
             return change

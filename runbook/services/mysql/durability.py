@@ -13,6 +13,7 @@ from functools import cached_property
 
 import pandas as pd
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.changing import begin_change
 from runbook.engine.checks import CheckOutcome, CheckResult, Precondition, check, require
@@ -36,6 +37,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import tied_to
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
+from runbook.services.marathon.questions import deployed_app
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
 from runbook.services.mysql.client import Account, MySqlSession
@@ -169,8 +171,7 @@ class DurabilityTest:
 
     def _check_restart_keeps_data(self) -> CheckOutcome:
         """Check that the deployed app has a volume and is tied to its host: otherwise the kill would lose the data."""
-        with Marathon.of(self._site) as marathon:
-            app = marathon.app(self._site.mysql.app)
+        app = deployed_app(Cluster(self._site), self._site.mysql.app)
         hint = "deploy the app first (section 6.2)"
         if all(volume.mounted_at.rstrip("/") != DATA for volume in data_volumes(app)):
             text = f"{app['id']} has no volume at {DATA}: its data is lost with its container"
@@ -179,8 +180,7 @@ class DurabilityTest:
         return CheckOutcome(not restart.leaves_data, restart.describe(self._site.names), hint=hint, final=True)
 
     def _read_data_paths(self) -> tuple[str, ...]:
-        with Marathon.of(self._site) as marathon:
-            return host_data(marathon.app(self._site.mysql.app))
+        return host_data(deployed_app(Cluster(self._site), self._site.mysql.app))
 
     def _build_request_at(self, place: Placement) -> GateRequest:
         return _build_kill_request(place.host, place.task, ", ".join(self._read_data_paths()))

@@ -11,11 +11,12 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError
 from runbook.hosts.presence import Presence, presence_of
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.marathon.tables import placed_tasks
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
@@ -112,8 +113,7 @@ def _decode(value: object) -> str:
 
 def _find_server_on_data(site: Site) -> Placement | None:
     """Return the server that runs on the data which the parameters name. Other data may have other passwords."""
-    with Marathon.of(site) as marathon:
-        app = marathon.find(site.mysql.app)
+    app = app_if_deployed(Cluster(site), site.mysql.app)
     volume = site.mysql.volume
     if app is None or (volume and volume not in {path.rstrip("/") for path in host_data(app)}):
         return None

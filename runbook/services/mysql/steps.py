@@ -28,6 +28,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.fact_step import FactStep
@@ -40,9 +41,9 @@ from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.images import image_step
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.normal_form import docker_of
+from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.site.mysql_additions import (
@@ -80,8 +81,7 @@ def slave_hostname(site: Site) -> str:
     if registered := registered_hostname(site, host.name):
         return registered
     try:
-        with Marathon.of(site) as marathon:
-            tied = tied_to(marathon.find(site.mysql.app) or {})
+        tied = tied_to(app_if_deployed(Cluster(site), site.mysql.app) or {})
     except ServiceError:
         return host.address
     return tied if host_names(site).get(tied) == host.name else host.address
@@ -207,8 +207,7 @@ class RetiredSecrets(FactStep):
 
     def _check_unused(self, site: Site) -> CheckOutcome:
         """Check that no Docker parameter of MySQL's app in Marathon names the file."""
-        with Marathon.of(site) as marathon:
-            parameters = docker_of(marathon.find(site.mysql.app) or {}).get("parameters") or ()
+        parameters = docker_of(app_if_deployed(Cluster(site), site.mysql.app) or {}).get("parameters") or ()
         if any(parameter["value"] == self.path for parameter in parameters):
             return CheckOutcome(
                 False, "its app still uses the file", hint="deploy the app first (section 6.2)", final=True

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from runbook._util.wording import first
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.errors import ServiceError, StepFailed
 from runbook.secrets import mask
@@ -16,6 +17,7 @@ from runbook.services.docker.client import daemon_states
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import image_of
+from runbook.services.marathon.questions import defined_apps
 from runbook.services.registry.names import ImageName, is_repository, is_tag
 from runbook.site import Site
 
@@ -29,8 +31,7 @@ def images_from(site: Site, registry: Site) -> dict[str, str]:
     """Return the image of each app of `site` that is pulled from the registry of `registry`. Raises ServiceError."""
     if not site.having("marathon"):
         return {}
-    with Marathon.of(site) as marathon:
-        images = {app["id"]: image_of(app) for app in marathon.apps()}
+    images = {app["id"]: image_of(app) for app in defined_apps(Cluster(site))}
     return {app: image for app, image in sorted(images.items()) if image.startswith(f"{registry.registry_address}/")}
 
 

@@ -10,6 +10,7 @@ import uuid
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, CheckResult, check, wait_for
@@ -21,7 +22,7 @@ from runbook.services.marathon.apps.deployments import ELECTION, follow
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App
-from runbook.services.marathon.instances.checks import MarathonFramework
+from runbook.services.marathon.questions import marathon_framework
 from runbook.site import Site
 from runbook.steps import api
 
@@ -158,7 +159,7 @@ class MarathonProbe:
                 if all(view.problem and not view.silent for view in marathon.views()):
                     return CheckOutcome.not_applicable("no Marathon runs; chapter 4 starts and checks it")
                 return CheckOutcome.not_evaluated(error.message)
-            registered = MarathonFramework.ask(self.site, with_flags=False).registered()
+            registered = marathon_framework(Cluster(self.site), with_flags=False).registered()
             text = f"{address} leads; {registered.text}"
             hint = (
                 f"make the leader abdicate: curl -X DELETE http://{address}/v2/leader; if no new leader is elected, "

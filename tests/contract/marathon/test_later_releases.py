@@ -13,10 +13,11 @@ from rehearsal_support.marathons import SLEEP, Marathons, fresh
 from rehearsal_support.programs import later_releases
 from rehearsal_support.recordings import LATER_VERDICTS
 
+from runbook.cluster.cluster import Cluster
 from runbook.services.common.logs import find_milestones
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import members_of
+from runbook.services.marathon.questions import election_members
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.flags import flag_value
 from runbook.services.mesos.log_lines import ELECTION
@@ -64,8 +65,8 @@ def masters(later: Marathons) -> Iterator[Masters]:
 
 
 def test_the_members_of_curators_latch_are_found(later: Marathons, site: Site) -> None:
-    eventually(lambda: len(members_of(site)) == 2, "both instances take part")
-    leader, standby = members_of(site)
+    eventually(lambda: len(election_members(Cluster(site))) == 2, "both instances take part")
+    leader, standby = election_members(Cluster(site))
     assert leader.address == later.leader().address != standby.address
     assert "-latch-" in leader.znode
 

@@ -13,11 +13,12 @@ from rehearsal_support.daemons import eventually
 from rehearsal_support.marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
 
 from runbook._util.concurrency import poll
+from runbook.cluster.cluster import Cluster
 from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, RequestMalformed
 from runbook.services.marathon.apps import deployments
 from runbook.services.marathon.apps.deployments import Progress, follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import StoredState
+from runbook.services.marathon.questions import stored_state
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.mesos.client import MesosMaster
 from runbook.site import Site
@@ -192,10 +193,10 @@ def test_stored_state_is_measured_in_the_layouts_of_all_versions(zookeeper_for_d
     zookeeper = KazooClient(zookeeper_for_doubles)
     zookeeper.start()
     try:
-        assert StoredState.ask(site).sizes == {}
+        assert stored_state(Cluster(site)).sizes == {}
         for name, size in sizes.items():
             zookeeper.create(f"{path}/state/{name}", b"x" * size, makepath=True)
-        stored = StoredState.ask(site)
+        stored = stored_state(Cluster(site))
     finally:
         zookeeper.delete(path, recursive=True)
         zookeeper.stop()

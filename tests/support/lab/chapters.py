@@ -27,7 +27,7 @@ from runbook.run.chapter import Chapter
 from runbook.run.rollout.approvals.plan_limit import limit_of
 from runbook.run.rollout.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.instances.checks import Instances, MarathonFramework
+from runbook.services.marathon.questions import marathon_framework, marathon_instances
 from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.site import GATES, Site
 from runbook.steps import services
@@ -244,8 +244,8 @@ def is_settled(site: Site) -> bool:
             deployed
             and master_ensemble(Cluster(site)).complete().holds
             and slave_registrations(Cluster(site)).registered([host.name for host in site.hosts]).holds
-            and Instances.ask(site).complete().holds
-            and MarathonFramework.ask(site).registered().holds
+            and marathon_instances(Cluster(site)).complete().holds
+            and marathon_framework(Cluster(site)).registered().holds
         )
     except ServiceError:
         return False

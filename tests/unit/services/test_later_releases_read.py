@@ -11,6 +11,7 @@ from contextlib import nullcontext
 import pytest
 
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.errors import StepFailed
@@ -18,9 +19,12 @@ from runbook.operations.drain import ReturnSlaves
 from runbook.pages.board.readers import event_of
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.running import running_differences
+from runbook.services.marathon import questions
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.instances import checks, steps
+from runbook.services.marathon.questions import election_members
 from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.model import SlaveDrain, SlaveRecord
 from runbook.services.mesos.registrations import Registrations
 from runbook.services.mesos.slave import forecast
@@ -132,7 +136,7 @@ def test_a_host_with_two_slaves_cannot_be_drained(monkeypatch: pytest.MonkeyPatc
     cluster = FakeSlaves(monkeypatch)
     own = cluster.slaves["node3"]
     cluster.slaves["by hand"] = own | {"id": "by hand", "pid": own["pid"].replace(":5051", ":5052")}
-    with checks.masters_of(SITE) as masters:
+    with masters_of(SITE) as masters:
         outcome = MachineState.ask(masters.leader(), SITE.hosts[2]).accounts_for_tasks(None, "node3")
     assert (outcome.holds, outcome.text.partition(":")[0]) == (False, "the host runs several slaves")
 
@@ -158,9 +162,9 @@ def test_curators_latch_counts_beside_the_placeholders_of_1_3(monkeypatch: pytes
         "/marathon/leader": {"member_-00000000": b"a:8080"},
         "/marathon/leader-curator": {"_c_1-latch-0000000007": b"a:8080", "_c_2-latch-0000000003": b"b:8080"},
     }
-    monkeypatch.setattr(checks, "session_of", lambda site: nullcontext())
-    monkeypatch.setattr(checks, "read_children", lambda zookeeper, path: znodes[path])
-    assert [member.address for member in checks.members_of(SITE)] == ["b:8080", "a:8080"]
+    monkeypatch.setattr(questions, "session_of", lambda site: nullcontext())
+    monkeypatch.setattr(questions, "read_children", lambda zookeeper, path: znodes[path])
+    assert [member.address for member in election_members(Cluster(SITE))] == ["b:8080", "a:8080"]
 
 
 def test_hints_name_the_variables_from_1_5_on() -> None:

@@ -33,7 +33,7 @@ from runbook.hosts.facts.yum import OfferedPackage
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import MarathonDaemon
 from runbook.services.marathon.instances import steps as marathon
-from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.questions import marathon_instances
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps
@@ -554,7 +554,9 @@ def test_the_leader_of_marathon_is_upgraded_last(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, name: str, others: ModelHost, allowed: bool
 ) -> None:
     cluster(OLD, *[others] * 3)
-    monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1"))
+    monkeypatch.setattr(
+        marathon_instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1")
+    )
     daemon = MarathonDaemon(Hosts.of(site(marathon="1.1.7-1"), "marathon", mode=Mode.APPLY))
     preconditions = daemon._build_package_step(site().hosts[0]).preconditions(name, Change("", gate=UPGRADE))
     assert [precondition.probe().holds for precondition in preconditions] == [True, allowed]

@@ -17,6 +17,7 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import first, plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, require
 from runbook.engine.gates.request import GateRequest
@@ -51,6 +52,7 @@ from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.definitions import STATE, App, field_values, without_fields
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import dependencies_of, docker_of
+from runbook.services.marathon.questions import defined_apps, running_deployments
 from runbook.services.mysql.places import directories_of
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
@@ -87,8 +89,7 @@ class AppDefinitions(RestorablePart):
         return bool(self.site.having("marathon"))
 
     def preview(self) -> str:
-        with Marathon.of(self.site) as marathon:
-            apps = marathon.apps()
+        apps = defined_apps(Cluster(self.site))
         return "; not covered: ".join([plural(len(apps), "app"), *self._describe_unsaved_files(apps)])
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
@@ -240,8 +241,7 @@ class AppDefinitions(RestorablePart):
 
     def _check_no_deployment(self, names: Sequence[str]) -> CheckOutcome:
         """Check that no deployment locks these apps: Marathon would refuse a change, and a bad release never ends."""
-        with Marathon.of(self.site) as marathon:
-            deployments = marathon.deployments()
+        deployments = running_deployments(Cluster(self.site))
         locks = [f"{item['id']} locks {name}" for item in deployments for name in item["affectedApps"] if name in names]
         hint = (
             "wait until the deployment ends, or cancel it in Marathon: DELETE /v2/deployments/ID?force=true; "

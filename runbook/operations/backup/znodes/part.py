@@ -46,7 +46,6 @@ from runbook.operations.backup.znodes.tree import (
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances.restore_guard import (
     DROP_IN,
     UNFINISHED,
@@ -54,6 +53,7 @@ from runbook.services.marathon.instances.restore_guard import (
     BlockStartForRestore,
     state_is_whole,
 )
+from runbook.services.marathon.questions import running_deployments
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import leader_state
@@ -162,8 +162,7 @@ class MarathonZnodes(RestorablePart):
         ports = {host.address: self.site.on(host).marathon.api_port for host in self.site.having("marathon")}
         if all(listening(address, port) is Presence.ABSENT for address, port in ports.items()):
             return CheckOutcome(True, "Marathon is stopped")
-        with Marathon.of(self.site) as marathon:
-            deployments = marathon.deployments()
+        deployments = running_deployments(Cluster(self.site))
         # That of a pod or a group names no app.
         names = sorted({name for item in deployments for name in item["affectedApps"] or [item["id"]]})
         hint = "wait until it ends or cancel it; or back up --without znodes"

@@ -3,18 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext
 
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.engine.probing import plan_alone
 from runbook.engine.step import Step
-from runbook.site import Site
-
-
-def connected(site: Site, hosts: Hosts | None) -> AbstractContextManager[Hosts]:
-    """Return a context that yields `hosts` and leaves them open, or else connects to the site and disconnects."""
-    return Hosts.of(site) if hosts is None else nullcontext(hosts)
 
 
 def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> CheckOutcome:

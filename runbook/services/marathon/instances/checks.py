@@ -15,35 +15,23 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import permutations
 from typing import Any
 
-from kazoo.client import KazooClient
-from kazoo.exceptions import NoNodeError
-
 from runbook._util.wording import plural
-from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.hosts import Hosts
 from runbook.secrets import mask
-from runbook.services.common.daemon.configured import connected
 from runbook.services.common.daemon.desired import declared_settings
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.http.client import join_failures
-from runbook.services.common.links import check_routes
 from runbook.services.common.machines import is_numeric
-from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.instances import stalls
 from runbook.services.marathon.instances.framework import FrameworkStanding
 from runbook.services.marathon.instances.log_causes import NEW_FRAMEWORK_ID
 from runbook.services.marathon.instances.steps import flag_source, place_of
-from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.election import address_of
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
@@ -86,31 +74,15 @@ class MarathonMember:
         return cls(int(match[1]), name, data.decode(errors="replace")) if match else None
 
 
-def members_of(site: Site) -> tuple[MarathonMember, ...]:
-    """Return the members of the election, the leader first. Raises ServiceError if ZooKeeper does not answer."""
-    return _read_election(site)[1]
-
-
-def _read_election(site: Site) -> tuple[str, tuple[MarathonMember, ...]]:
-    """Read and return the election's znode and members, leader first. Without members, name all searched znodes."""
-    paths = [f"{site.marathon.zk_path}/{name}" for name in ("leader-curator", "leader")]
-    with session_of(site) as zookeeper:
-        for path in paths:
-            members = (MarathonMember.parse(name, data) for name, data in read_children(zookeeper, path).items())
-            if ordered := tuple(sorted(filter(None, members))):
-                return path, ordered
-    return " or ".join(paths), ()
-
-
 def views_of(site: Site, marathon: Marathon) -> list[InstanceView]:
     """Return what each instance reports, with the leader's announced name replaced by the address that is asked."""
     views = {view.name: view for view in marathon.views()}
     return [
-        replace(view, leader=view.leader and _resolve_announced(site, views, view.leader)) for view in views.values()
+        replace(view, leader=view.leader and resolve_announced(site, views, view.leader)) for view in views.values()
     ]
 
 
-def _resolve_announced(site: Site, views: Mapping[str, InstanceView], announced: str) -> str:
+def resolve_announced(site: Site, views: Mapping[str, InstanceView], announced: str) -> str:
     """Return the address that is asked for the instance announced as `hostname:port`; unchanged if unknown."""
     known = [view.address for view in views.values()]
     resolver = next((host for host in site.hosts if host.name in views and views[host.name].problem is None), None)
@@ -123,7 +95,7 @@ def _resolve_announced(site: Site, views: Mapping[str, InstanceView], announced:
     return announced
 
 
-def _find_misled_standbys(
+def find_misled_standbys(
     site: Site, views: Mapping[str, InstanceView], members: Sequence[MarathonMember], renamable: Collection[str]
 ) -> Iterator[str]:
     """Yield the standbys that take part in the election, but cannot resolve the name of a `renamable` leader."""
@@ -155,23 +127,6 @@ class Instances:
     version: str = "1.1"
     misled: tuple[str, ...] = ()
     aliases: Mapping[str, str] = field(default_factory=dict)
-
-    @classmethod
-    def ask(cls, site: Site, *, ask_zookeeper: bool = True, renamable: Collection[str] = ()) -> Instances:
-        """Ask every instance and ZooKeeper. Raises ServiceError if ZooKeeper does not answer.
-
-        Without `ask_zookeeper`, ZooKeeper is asked only if an instance answers: before the first rollout it may not run
-        yet, and the attempt would take ten seconds.
-        `renamable`: the hosts whose hostname the caller would correct. Only under such a leader is a standby `misled`.
-        """
-        with Marathon.of(site) as marathon:
-            views = {view.name: view for view in views_of(site, marathon)}
-        answered = any(view.problem is None for view in views.values())
-        path, members = _read_election(site) if answered or ask_zookeeper else (cls.path, ())
-        misled = tuple(_find_misled_standbys(site, views, members, renamable))
-        aliases = {member.address: _resolve_announced(site, views, member.address) for member in members}
-        members = tuple(replace(member, address=aliases[member.address]) for member in members)
-        return cls(views, members, path, site.marathon.version, misled, aliases)
 
     @property
     def answering(self) -> dict[str, InstanceView]:
@@ -367,55 +322,6 @@ class Instances:
                 yield Finding("", FOREIGN, address, hint)
 
 
-def join_times(site: Site) -> dict[str, float | None]:
-    """Return when the instance on each host joined the election; None for the working leader. Raises ServiceError."""
-    instances = Instances.ask(site)
-    hosts = {view.address: name for name, view in instances.views.items()}
-    times: dict[str, float | None] = {}
-    with session_of(site) as zookeeper:
-        for member in instances.members:
-            if member.address in hosts and (znode := zookeeper.exists(f"{instances.path}/{member.znode}")):
-                times[hosts[member.address]] = znode.created
-    if instances.leader:
-        times[instances.leader] = None
-    return times
-
-
-def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = None) -> CheckOutcome:
-    """Check that the instance on `host` may restart; if it leads, also that no running one has stalled (over SSH).
-
-    The connections that its new process needs are tried too.
-    """
-    instances = instances or Instances.ask(hosts.site)
-    running = hosts.only(*instances.answering, *instances.misled)
-    if instances.leader == host.name:
-        successors = stalls.none_stalled(running, lambda: join_times(hosts.site))
-        if not successors.holds:
-            return successors
-    spared = instances.can_spare(host.name)
-    if spared.holds and host.name in instances.answering and not (rejoins := _can_rejoin(hosts, host, instances)).holds:
-        return rejoins
-    return spared
-
-
-def can_rejoin(site: Site, host: str, hosts: Hosts | None = None) -> CheckOutcome:
-    """Check that a new instance on `host` gets its connections. Pass if the present one does not answer."""
-    instances = Instances.ask(site)
-    if host not in instances.answering:
-        return CheckOutcome(True, f"{host} has no connection to lose")
-    with connected(site, hosts) as reachable:
-        return _can_rejoin(reachable, site.host(host), instances)
-
-
-def _can_rejoin(hosts: Hosts, host: HostParameters, instances: Instances) -> CheckOutcome:
-    """Check that a new instance on `host` reaches ZooKeeper and the leading master, and the instances each other."""
-    pairs = permutations(instances.answering, 2)
-    routes = [(caller, called, hosts.site.on(called).marathon.api_port) for caller, called in pairs]
-    if master := master_ensemble(Cluster(hosts.site)).leader:
-        routes.append((host.name, master, hosts.site.on(master).mesos.master.port))
-    return check_routes(hosts, routes, host.name)
-
-
 # the framework
 
 
@@ -477,18 +383,6 @@ class MarathonFramework:
     settings: tuple[str, ...] = ()
     """Settings of the leader that differ from the parameters."""
 
-    @classmethod
-    def ask(cls, site: Site, *, with_flags: bool = True) -> MarathonFramework:
-        """Ask the leaders of Marathon and Mesos. Raises ServiceError if one of them does not answer.
-
-        `with_flags`: as for `other_settings`. Before chapter 4, a working Marathon may still lack a declared flag.
-        """
-        with Marathon.of(site) as marathon, masters_of(site) as masters:
-            info = marathon.info()
-            name = str(info.get("name") or "marathon")
-            settings = tuple(other_settings(site, info, with_flags=with_flags))
-            return cls(name, info.get("frameworkId"), masters.cluster(), settings)
-
     def registered(self) -> CheckOutcome:
         """Check that the leading master lists the framework as active, and that no setting differs (4.2)."""
         frame = self._tabulate_frameworks()
@@ -547,12 +441,6 @@ class StoredState:
 
     sizes: Mapping[str, int]
 
-    @classmethod
-    def ask(cls, site: Site) -> StoredState:
-        """Read the sizes. Raises ServiceError if ZooKeeper does not answer."""
-        with session_of(site) as zookeeper:
-            return cls(dict(_read_znode_sizes(zookeeper, f"{site.marathon.zk_path}/state")))
-
     def within_limit(self) -> CheckOutcome:
         """Check that every znode is smaller than 400 KB (4.2). ZooKeeper's limit is 1 MB."""
         large = [f"{name} ({size / 1024:.0f} KB)" for name, size in self.sizes.items() if size >= LARGE]
@@ -567,22 +455,3 @@ class StoredState:
         frame = pd.DataFrame({"kind": kinds, "size": list(self.sizes.values())})
         totals = frame.groupby("kind")["size"].agg(["count", "max", "sum"]).reset_index()
         return totals.set_axis(["kind", "znodes", "largest (bytes)", "all (bytes)"], axis=1)
-
-
-def _read_znode_sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple[str, int]]:
-    """Yield the relative path and size in bytes of each znode below `path`/`below`, except parents without data.
-
-    Up to Marathon 1.3 the znodes are in one directory, later in a tree.
-    """
-    try:
-        names = [f"{below}{name}" for name in zookeeper.get_children(f"{path}/{below}".rstrip("/"))]
-    except NoNodeError:
-        return
-    for name, request in [(name, zookeeper.exists_async(f"{path}/{name}")) for name in names]:
-        stat = request.get()
-        if stat is None:
-            continue  # deleted meanwhile
-        if stat.dataLength or not stat.numChildren:  # otherwise it is only a directory
-            yield name, stat.dataLength
-        if stat.numChildren:
-            yield from _read_znode_sizes(zookeeper, path, f"{name}/")

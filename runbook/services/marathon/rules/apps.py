@@ -27,11 +27,11 @@ from runbook.services.marathon.questions import (
     capacity,
     declared_instances,
     definition_at,
-    deployments,
     instance_views,
     launch_queue,
     listed_apps,
     rollback_commands,
+    running_deployments,
 )
 from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.questions import slave_hosts
@@ -107,7 +107,7 @@ def tasks(cluster: ExaminedCluster) -> Iterator[Finding]:
                 repeated.add(diagnose.UNHEALTHY.id)
             findings = [finding for finding in findings if finding.id not in repeated]
         if app.deployments:
-            for deployment in deployments(cluster):
+            for deployment in running_deployments(cluster):
                 findings += diagnose.explain_actions(app, deployment, _find_answering_url(cluster))
         yield from _merge_by_cause(_attribute_to_app(cluster, app, finding) for finding in findings)
         severity = Severity.PROBLEM if app_state(app) == "down" else Severity.WARNING
@@ -153,7 +153,7 @@ def endless(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find the deployments that have run for longer than `deployment_minutes`."""
     if not cluster.site.having("marathon"):
         return
-    for deployment in deployments(cluster):
+    for deployment in running_deployments(cluster):
         age = cluster.time - (seconds(deployment["version"]) or 0.0)  # the version is the time of its start
         if age >= cluster.limits.deployment_minutes * 60:
             apps = [*deployment.get("affectedApps", ()), *deployment.get("affectedPods", ())]

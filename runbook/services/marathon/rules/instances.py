@@ -21,7 +21,7 @@ from runbook.services.marathon.instances.framework import FrameworkStanding
 from runbook.services.marathon.instances.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
 from runbook.services.marathon.instances.stalls import has_stalled
 from runbook.services.marathon.instances.steps import flag_source
-from runbook.services.marathon.questions import instance_views, joined
+from runbook.services.marathon.questions import instance_views, join_times
 from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.log_causes import ANSWERS_LOST, LOG, STATUS, apply
 from runbook.services.mesos.questions import leader_state, leading
@@ -164,7 +164,7 @@ def flags_of_instance(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Fin
 def stalled(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find an instance of 1.1 that ignores the election since its session with ZooKeeper expired."""
     version = version_numbers(cluster.site.on(host.name).marathon.version)
-    if version < (1, 2) and has_stalled(host, lambda: joined(cluster)):
+    if version < (1, 2) and has_stalled(host, lambda: join_times(cluster)):
         may_have_leader = leaders(cluster) or current_contacts().is_barred(Area.MARATHON, host.name)
         cause = WILL_STALL if may_have_leader else STALLED
         yield cause.finding(host.name, "its log shows that it was defeated, and joined without offering leadership")

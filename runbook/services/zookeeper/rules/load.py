@@ -11,9 +11,8 @@ from collections.abc import Iterator
 from runbook._util.wording import plural, size
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule
 from runbook.cluster.causes.thresholds import share_of
-from runbook.cluster.cluster import question
 from runbook.hosts.facts import HostFacts
-from runbook.services.marathon.instances.checks import StoredState
+from runbook.services.marathon.questions import stored_state
 from runbook.services.zookeeper.questions import member_loads, zookeeper_ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.services.zookeeper.rules.log_causes import TOO_MANY_CONNECTIONS
@@ -106,12 +105,6 @@ def znodes(cluster: ExaminedCluster) -> Iterator[Finding | Gauge]:
             severity = Severity.WARNING
             yield cause.finding("", f"{count:,}")
         yield Gauge("ZooKeeper", what, f"{count:,}", share_of(count, limit), severity)
-
-
-@question
-def stored_state(cluster: ExaminedCluster) -> StoredState:
-    """Return the sizes of Marathon's znodes. Raises ServiceError and SecretError."""
-    return StoredState.ask(cluster.site)
 
 
 @cluster_rule(Area.ZOOKEEPER, "sizes of znodes", LARGE_ZNODE, foresees=True)

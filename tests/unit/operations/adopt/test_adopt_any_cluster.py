@@ -32,7 +32,7 @@ from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import daemon_steps
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import Protection
-from runbook.services.marathon.instances import checks as marathon_checks
+from runbook.services.marathon import questions as marathon_questions
 from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
@@ -167,7 +167,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     on_models(monkeypatch, lambda name: cluster.hosts[names.get(name, name)])
     monkeypatch.setattr(reports, "_ask_daemon", cluster.ask)
     monkeypatch.setattr(listing, "Masters", lambda _: nullcontext(SimpleNamespace(cluster=cluster.state)))
-    for module in (listing, marathon_checks):
+    for module in (listing, marathon_questions):
         monkeypatch.setattr(module, "session_of", cluster.session)
     for module in (listing, reports):
         monkeypatch.setattr(module, "Marathon", cluster.marathon)

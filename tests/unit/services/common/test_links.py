@@ -14,7 +14,7 @@ from runbook.hosts.facts.firewall import FilterRules
 from runbook.hosts.facts.names import NameAddresses
 from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.services.common.links import check_routes
-from runbook.services.marathon.instances import checks as marathon
+from runbook.services.marathon import guards as marathon
 from runbook.services.mesos.master import guards as masters
 from runbook.services.mesos.questions import master_ensemble
 from runbook.services.zookeeper.config import ZooCfg

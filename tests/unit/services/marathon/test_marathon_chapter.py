@@ -22,7 +22,8 @@ from runbook.records import journal
 from runbook.run.rollout.resuming import scope
 from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.instances.checks import Instances, MarathonFramework
+from runbook.services.marathon.instances.checks import MarathonFramework
+from runbook.services.marathon.questions import marathon_framework, marathon_instances
 from runbook.services.mesos.model import ClusterState
 from runbook.site.schema import ImprovementParameters
 from tests.support.doubles.drill_notes import keep_notes_in_memory
@@ -255,11 +256,11 @@ def test_without_drills_hello_is_left_alone(opened: Opener, mode: str) -> None:
 def test_only_a_selected_leader_must_have_the_settings(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
     framework = MarathonFramework("marathon", "id", ClusterState.of({}), ("--ha is true, expected false",))
     monkeypatch.setenv(scope.VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[scope.VARIABLE])
-    monkeypatch.setattr(MarathonFramework, "ask", lambda site: framework)
+    monkeypatch.setattr(marathon_framework, "ask", lambda site: framework)
     monkeypatch.setattr(MarathonFramework, "registered", lambda self: CheckOutcome(not self.settings, "", final=True))
     monkeypatch.setattr(MarathonChapter, "explain_failure", lambda *_: None)
     instances = SimpleNamespace(leader="node3")
-    monkeypatch.setattr(Instances, "ask", lambda site, **_: instances)
+    monkeypatch.setattr(marathon_instances, "ask", lambda site, **_: instances)
     assert opened("apply").check_registration().holds
     assert "node3 leads, and --hosts leaves it out: --ha is true" in opened.recorded("note")[-1]["text"]
     instances.leader = "node1"

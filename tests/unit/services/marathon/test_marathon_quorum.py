@@ -8,8 +8,8 @@ import pytest
 
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
+from runbook.services.marathon import guards
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.instances import checks
 from runbook.services.marathon.instances.checks import Instances
 from tests.support.samples.mesos_site import site
 from tests.unit.services.marathon.test_marathon_checks import down, instances, members, view
@@ -58,10 +58,9 @@ def test_an_instance_is_spared_if_it_serves_nobody_or_has_a_successor(
 def test_the_leader_stays_while_a_successor_has_stalled(
     asked: Instances, host: str, successors_work: bool, holds: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(checks.stalls, "none_stalled", lambda *_: CheckOutcome(successors_work, "stalled"))
-    monkeypatch.setattr(Instances, "ask", lambda _: asked)
-    monkeypatch.setattr(checks, "_can_rejoin", lambda *_: CheckOutcome(True, "open"))
-    assert checks.can_spare(Hosts.of(site()), site().host(host)).holds is holds
+    monkeypatch.setattr(guards.stalls, "none_stalled", lambda *_: CheckOutcome(successors_work, "stalled"))
+    monkeypatch.setattr(guards, "_can_rejoin", lambda *_: CheckOutcome(True, "open"))
+    assert guards.can_spare(Hosts.of(site()), site().host(host), asked).holds is holds
 
 
 def test_an_instance_is_back_if_it_answers_or_only_misses_the_name_of_the_leader() -> None:

@@ -34,7 +34,7 @@ from runbook.services.marathon.apps.drill_kills import KILLS, RESTARTED
 from runbook.services.marathon.apps.stranded import STRANDED
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.instances import restore_guard
-from runbook.services.marathon.instances.checks import Instances, MarathonMember, _find_misled_standbys
+from runbook.services.marathon.instances.checks import Instances, MarathonMember, find_misled_standbys
 from runbook.services.marathon.rules import apps as app_rules
 from runbook.services.marathon.rules import containers, instances, scheduling
 from runbook.services.marathon.rules.daemon import MarathonOnHost
@@ -91,7 +91,7 @@ def model(
         marathon.instance_views: INSTANCES,
         marathon.listed_apps: list(apps),
         marathon.launch_queue: [],
-        marathon.deployments: [],
+        marathon.running_deployments: [],
         marathon.rollback_commands: {},
         marathon.capacity: leader if isinstance(leader, Exception) else ClusterCapacity(leader.slaves),
     }
@@ -287,7 +287,7 @@ def test_an_incomplete_app_is_measured_by_its_missing_instances() -> None:
 
 
 def test_a_deployment_that_does_not_end_is_reported() -> None:
-    answers = {marathon.deployments: [{"id": "d1", "version": VERSION, "affectedApps": ["/a", "/b"]}]}
+    answers = {marathon.running_deployments: [{"id": "d1", "version": VERSION, "affectedApps": ["/a", "/b"]}]}
     assert model(three(), [], answers).found(app_rules.endless) == []
     (late,) = model(three(), [], answers, time=NOW + 7080).found(app_rules.endless)
     assert (late.subject, late.involves, late.evidence) == ("/a", ("/b",), "/a, /b: d1, for 2 h 0 min")
@@ -454,8 +454,8 @@ def test_chapter_4_corrects_the_names_that_the_rule_reports(
         MarathonMember(znode="member_1", sequence=1, address="m1:8080"),
         MarathonMember(znode="member_2", sequence=2, address="node2:8080"),
     )
-    assert list(_find_misled_standbys(SITE, views, members, renamable=["node2"])) == []
-    asked = Instances(views, members, misled=tuple(_find_misled_standbys(SITE, views, members, renamable=["node1"])))
+    assert list(find_misled_standbys(SITE, views, members, renamable=["node2"])) == []
+    asked = Instances(views, members, misled=tuple(find_misled_standbys(SITE, views, members, renamable=["node1"])))
     assert (asked.is_back("node2").holds, asked.can_spare("node1").holds) == (is_wrong, is_wrong)
 
 

@@ -14,7 +14,7 @@ from runbook.engine.modes import Mode, Status, Verdict
 from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import EndpointUnreachable, GateRefused, NoLeader
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.instances.checks import MarathonFramework
+from runbook.services.marathon.questions import marathon_framework
 from runbook.services.zookeeper import marathon as zookeeper_marathon
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import (
@@ -47,7 +47,7 @@ class Mesos:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.outcome = CheckOutcome(True, "F is active at m:5050, with 1 task")
-        monkeypatch.setattr(MarathonFramework, "ask", lambda site, with_flags: self)
+        monkeypatch.setattr(marathon_framework, "ask", lambda site, with_flags: self)
         self.slaves = capacity_of(payload("nine-chapters/leader_state.json"))
         monkeypatch.setattr(zookeeper_marathon, "slaves_of", lambda site: self.slaves)
         monkeypatch.setattr(zookeeper_marathon, "PATIENCE", 0.0)
