@@ -51,7 +51,7 @@ class PageChapter(Chapter, ABC):
 
     is_operation = True
     takes_lock = False  # each action takes it: a session may stay open for days
-    ends_with_error = False  # the page shows the error of an action, and accepts the next one
+    is_page = True
 
     @classmethod
     def _problems(cls, mode: object, yes: bool, active_checks: object, arguments: Iterable[str]) -> list[Problem]:

@@ -99,8 +99,8 @@ class Chapter:
     arguments: Any
     takes_lock: ClassVar[bool] = True
     """Whether the chapter holds the lock of the cluster, in mode `apply`, for as long as it is open."""
-    ends_with_error: ClassVar[bool] = True
-    """Whether a section that fails in mode `apply` ends a notebook that runs in batch."""
+    is_page: ClassVar[bool] = False
+    """Whether it has actions in place of cells. It then shows the error of one, and accepts the next."""
     is_operation: ClassVar[bool] = False
     """True for an `Operation` and a page: they record what their sections return, and skip no read-only host."""
 

@@ -144,12 +144,10 @@ class Recording:
         elif not self._owned and (supervisor := Supervisor.of_environment()):
             supervisor.check_lock(host)
 
-    def close(self, chapter: str | None = None) -> None:
+    def close(self) -> None:
         """Close the journal, and release the lock. If the record began here, also close it, publish anchors, notify.
 
         If it cannot be closed, that failure is notified, and RecordError is raised.
-
-        `chapter` has no effect: a chapter keeps its own notebook (`run/running/kept_notebook.py`).
         """
         try:
             self.journal.close()

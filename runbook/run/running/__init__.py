@@ -13,6 +13,4 @@
 - `diagnosis`: the causes of a failed section
 - `rolling_back`: what a cell shows of files that await a restart, or are rolled back without one
 - `ending`: the summary, and the error of a chapter that did not pass
-
-`Chapter` is a layer above. `protocol` lists what these modules may use of it.
 """

@@ -17,10 +17,10 @@ from runbook.errors import RERUN, ApplyFailed, CheckFailed
 from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh import silence
 from runbook.run.rollout.kernels import stopping
-from runbook.run.running.protocol import Runnable
 from runbook.run.running.sections import SectionLog, fails_only_for_silent_hosts
 
 if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
     from runbook.views.findings import Finding, Findings
 
 Result = TypeVar("Result")
@@ -32,7 +32,7 @@ class SectionDiagnosis:
     If silent hosts explain all that has failed in the running one of `sections`, the other hosts are not examined.
     """
 
-    def __init__(self, chapter: Runnable, sections: SectionLog | None = None) -> None:
+    def __init__(self, chapter: Chapter, sections: SectionLog | None = None) -> None:
         self.chapter = chapter
         self._sections = sections
         self._has_sought_causes = False

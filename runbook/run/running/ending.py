@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
@@ -13,7 +14,9 @@ from runbook.records.history import ChapterHistory
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.summary import Summary
 from runbook.run.rollout.resuming.scope import Scope
-from runbook.run.running.protocol import Runnable
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
 FOLLOW_HINTS = "follow the hints of the findings"
@@ -21,7 +24,7 @@ CLOSE_GAPS = "supply what is missing, or leave it out with --hosts or --chapters
 
 
 def summarize(
-    chapter: Runnable,
+    chapter: Chapter,
     scope: Scope,
     started: Sequence[SectionHistory],
     not_run: list[str] | None,
@@ -33,7 +36,7 @@ def summarize(
     cannot pass with them.
     """
     sections = last_runs(started)
-    initial = scope.outcome if chapter.ends_with_error else Outcome.OK  # a page need not run any action
+    initial = Outcome.OK if chapter.is_page else scope.outcome  # a page need not run any action
     counted = set(map(id, sections))
     replaced = (section for section in started if id(section) not in counted)
     notable_reruns = [section for section in replaced if section.has_changed or section.outcome.is_failure]
@@ -54,7 +57,7 @@ def summarize(
     return replace(summary, read_only=[host.name for host in chapter.site.hosts if host.read_only])
 
 
-def find_error(chapter: Runnable, summary: Summary) -> ChapterFailed | DriftFound | None:
+def find_error(chapter: Chapter, summary: Summary) -> ChapterFailed | DriftFound | None:
     """Return the error with the failures and the differences of all sections; None if the chapter has passed."""
     history = summary.chapter
     hosts = [host.name for host in chapter.site.hosts]

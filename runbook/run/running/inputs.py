@@ -6,7 +6,7 @@ import copy
 import os
 import threading
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from IPython.core.getipython import get_ipython
 
@@ -15,9 +15,11 @@ from runbook.errors import OutdatedInput, ParameterError
 from runbook.records import record
 from runbook.run.rollout import loaded, notebook_copy, parameter_cells
 from runbook.run.rollout.kernels import stopping
-from runbook.run.running.protocol import Runnable
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 _OF_ANY_NOTEBOOK = ("site_file", "mode", "approve_all", "active_checks", "reason")
 _PLAIN = (str, int, float, list, tuple, dict)
@@ -46,7 +48,7 @@ def _find_ended_record() -> str | None:
     return record.find_enclosing(notebook_copy.find() or Path.cwd())
 
 
-def read_parameters(chapter: Runnable) -> dict[str, Any]:
+def read_parameters(chapter: Chapter) -> dict[str, Any]:
     """Return the present values of the variables of a notebook that are parameters of its chapter."""
     names = {*_OF_ANY_NOTEBOOK, *chapter.parameters, *chapter.Arguments.model_fields}
     variables = _read_namespace().items()
@@ -64,7 +66,7 @@ class Inputs:
     has_refused: whether the last comparison has found a change. has_begun: whether this cell has begun a change.
     """
 
-    def __init__(self, chapter: Runnable, *, is_by_hand: bool) -> None:
+    def __init__(self, chapter: Chapter, *, is_by_hand: bool) -> None:
         self.has_refused = False
         self._chapter = chapter
         self._site = chapter.site

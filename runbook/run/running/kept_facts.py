@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from IPython.display import clear_output
 
 from runbook.engine.first_pass import with_first_pass
 from runbook.hosts.facts.cache import cache
+from runbook.run.launcher import Launcher
 from runbook.run.rollout.resuming.scope import Scope
 from runbook.run.rollout.shared_facts import SharedFacts
-from runbook.run.rollout.supervision import Supervisor, Terms
-from runbook.run.running.protocol import Runnable
+from runbook.run.rollout.supervision import Terms
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 Result = TypeVar("Result")
 
@@ -20,21 +23,21 @@ Result = TypeVar("Result")
 class FactKeeping:
     """One chapter's use of the cache. `expects_reads`: whether the chapter has `expected_reads` of its own."""
 
-    def __init__(self, chapter: Runnable, scope: Scope, *, expects_reads: bool) -> None:
+    def __init__(self, chapter: Chapter, scope: Scope, *, expects_reads: bool) -> None:
         self._chapter = chapter
         self._scope = scope
         self._expects_reads = expects_reads
         self._shared: SharedFacts | None = None
 
-    def begin(self, supervisor: Supervisor | None, terms: Terms, *, is_batch: bool) -> None:
+    def begin(self, launcher: Launcher, terms: Terms) -> None:
         """Open the fact cache: the rollout's if it is shared, else a new one for a batch run that only reads."""
         chapter = self._chapter
         is_borrowed = self._scope.span is not None and self._scope.notebook != chapter.number  # by a user's notebook
         wants_cache = self._expects_reads or not chapter.is_operation
-        if supervisor is not None and terms.shares_facts and not is_borrowed:
-            self._shared = SharedFacts(supervisor)
+        if launcher.supervisor is not None and terms.shares_facts and not is_borrowed:
+            self._shared = SharedFacts(launcher.supervisor)
             cache.open(self._shared, for_apply=chapter.may_act)
-        elif wants_cache and is_batch and not chapter.may_act:
+        elif wants_cache and launcher.is_batch and not chapter.may_act:
             cache.open()
 
     def read_ahead(self) -> None:

@@ -11,7 +11,7 @@ import traceback
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from IPython.core.formatters import format_display_data
 
@@ -24,10 +24,12 @@ from runbook.run.rollout import notebook_copy, parameter_cells
 from runbook.run.rollout.kernels.cell_log import CellLog, Output, RanCell
 from runbook.run.running import notebook_text
 from runbook.run.running.inputs import read_parameters
-from runbook.run.running.protocol import Runnable
 from runbook.run.workspace import state
 from runbook.secrets import redact
 from runbook.secrets.cells import GUARD
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 _LEFT = "# The chapter was left before its last cell."
 
@@ -38,7 +40,7 @@ class KeptNotebook:
     `name` is that of the notebook without its suffix. `run` is the id of the run, if it has one.
     """
 
-    def __init__(self, chapter: Runnable, log: CellLog, directory: Path, run: str | None) -> None:
+    def __init__(self, chapter: Chapter, log: CellLog, directory: Path, run: str | None) -> None:
         self._notebook = notebook_copy.find_running()
         self._kind = type(chapter).__name__
         self.name = _name_notebook(chapter, self._notebook)
@@ -163,7 +165,7 @@ def _opens_chapter(cell: RanCell) -> bool:
     return bool(re.search(r"\b[A-Z]\w*\.open\(", cell.source))
 
 
-def _name_notebook(chapter: Runnable, running: Path | None) -> str:
+def _name_notebook(chapter: Chapter, running: Path | None) -> str:
     """Return the name of a run's notebook: that of the `running` one if it opens the chapter, else the usual one."""
     from runbook.run.workspace.layout import FILES  # imports jinja2, which a rollout's kernel can spare
 

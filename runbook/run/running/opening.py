@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from IPython.core.getipython import get_ipython
 
@@ -15,14 +15,16 @@ from runbook._util.paths import from_notebook
 from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, Problem
 from runbook.run.running.inputs import refuse_ended_run
-from runbook.run.running.protocol import Runnable
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.site.own import sections_of
 from runbook.site.rollout_secrets import register_secrets
 
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
-def load_site(kind: type[Runnable], site_file: str | Path) -> Site:
+
+def load_site(kind: type[Chapter], site_file: str | Path) -> Site:
     """Return the site of a parameter file, and mask all its secrets from now on.
 
     Raises ParameterError if it lacks what this kind of chapter needs, and OutdatedInput in the notebook of a record.

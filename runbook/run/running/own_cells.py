@@ -6,7 +6,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from IPython.core.getipython import get_ipython
 
@@ -20,8 +20,10 @@ from runbook.engine.typed_events import TypedEvent
 from runbook.errors import DriftFound
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
-from runbook.run.running.protocol import Runnable
 from runbook.run.running.sections import SectionLog, emit_end
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 TITLE = "own cell"
 _COUNTED = frozenset({"step", "check", "gate", "gate_expected", "would_send", changing.EVENT})
@@ -36,7 +38,7 @@ class OwnCells:
     before its safe point. `is_in_cell`: whether a cell is running. `on_cell` is called before each cell.
     """
 
-    def __init__(self, chapter: Runnable, sections: SectionLog) -> None:
+    def __init__(self, chapter: Chapter, sections: SectionLog) -> None:
         self.on_cell: Callable[[], None] = lambda: None
         self.was_interrupted = self.was_aborted = False
         self._chapter = chapter

@@ -7,9 +7,9 @@ import secrets
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from runbook import events, output
-from runbook._util.interactive import is_interactive
 from runbook._util.paths import upwards
 from runbook._util.stdio import print_note, write_to_terminal
 from runbook.engine import changing, outcomes
@@ -24,12 +24,15 @@ from runbook.records import closing, record
 from runbook.records.event_writer import EventWriter
 from runbook.records.process import ProcessIdentity
 from runbook.run import workspace
+from runbook.run.launcher import Launcher
 from runbook.run.rollout.kernels import cell_log, stopping
 from runbook.run.rollout.progress import Channel
 from runbook.run.rollout.recording import Recording
 from runbook.run.running.kept_notebook import KeptNotebook
-from runbook.run.running.protocol import Runnable
 from runbook.site.effects import partly_without_effect
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 UNSAFE_LAUNCHER = (
     "the program that started this kernel does not wait for a rollback: if it is stopped during a restart, the daemon "
@@ -43,24 +46,20 @@ class ChapterRecord:
 
     Creating it takes the lock, opens the record that RUNBOOK_RECORD names or else a new one, and subscribes `observe`
     to all events. Raises LockHeld, LockUnavailable and RecordError.
-
-    is_by_hand: whether a person runs the cells. keeps_notebook: False if a rollout keeps the notebook.
     """
 
-    def __init__(
-        self, chapter: Runnable, observe: Callable[[events.Event], None], *, keeps_notebook: bool = False
-    ) -> None:
+    def __init__(self, chapter: Chapter, launcher: Launcher, observe: Callable[[events.Event], None]) -> None:
         output.keep_all()
-        log = cell_log.start() if keeps_notebook else None
-        self.is_by_hand = is_interactive()
+        log = None if launcher.is_rollout else cell_log.start()
+        self._is_by_hand = launcher.is_by_hand
         self._chapter = chapter
         self._was_interrupted = False
         self._opened_at = time.monotonic()
         continued = Path(os.environ[record.VARIABLE]) if record.VARIABLE in os.environ else None
-        self._workspace = workspace.chapters(continued) if continued and self.is_by_hand else None
+        self._workspace = workspace.chapters(continued) if continued and self._is_by_hand else None
         self._refuse_other_site()
-        shares_record = continued is not None and keeps_notebook
-        self._run = secrets.token_hex(4) if self.is_by_hand or shares_record else None
+        shares_record = continued is not None and not launcher.is_rollout
+        self._run = secrets.token_hex(4) if self._is_by_hand or shares_record else None
         self._parameters = chapter.site.masked() if shares_record else None
         self._recording = Recording.open(
             chapter.site,
@@ -129,14 +128,14 @@ class ChapterRecord:
             notes += map(events.Note, partly_without_effect(site, site.source))
         for note in notes:
             events.emit_note(note)
-            if is_interactive():  # a rollout shows its notes at the end
+            if self._is_by_hand:  # a rollout shows its notes at the end
                 print_note(note.marked)
 
     def warn_of_launcher(self) -> None:
         """Warn, before the first change, that a stop of this kernel may skip a rollback."""
         note = events.Note.warning(UNSAFE_LAUNCHER)
         events.emit_note(note)
-        if is_interactive():
+        if self._is_by_hand:
             print_note(note.marked)
         else:
             write_to_terminal(f"{note.marked}\n")

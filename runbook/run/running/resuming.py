@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from runbook import events
 from runbook.records import record
 from runbook.run.rollout.resuming.scope import Scope
-from runbook.run.running.protocol import Runnable
 from runbook.run.workspace import shipped_sections
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 
 class Itinerary:
@@ -42,7 +44,7 @@ class Itinerary:
         events.emit(event="section_skipped", section=number, title=title, reason=reason, outside=is_outside)
         return True
 
-    def not_run(self, chapter: Runnable, completed: Collection[str] = ()) -> list[str] | None:
+    def not_run(self, chapter: Chapter, completed: Collection[str] = ()) -> list[str] | None:
         """Return the sections outside the range, or those whose cells were not run by hand; None if that is unknown.
 
         `completed` are the sections that an earlier run has done, as before a restart of the kernel.
@@ -58,7 +60,7 @@ class Itinerary:
 class StoredValues:
     """Values for later sections. They are in the journal, where the next attempt of a rollout finds them."""
 
-    def __init__(self, chapter: Runnable, scope: Scope) -> None:
+    def __init__(self, chapter: Chapter, scope: Scope) -> None:
         self._chapter = chapter
         self._is_resumed = scope.attempt > 1
         self._values: dict[str, Any] = {}

@@ -4,11 +4,9 @@ The order is `begin`, any number of `section`s, `finish`, `close`. Every step, c
 counts for the chapter's outcome. In mode `apply` the kernel ends only after the chapter has closed
 (`run/rollout/kernels/stopping.py`).
 
-- The *supervisor* is the `runbook` command that started the kernel. A notebook that is run by hand has none.
-- In *batch*, a program runs the notebook, so nobody reruns a cell.
+- The `Launcher` tells who has started the chapter.
 - *Own cells* are the cells of the notebook outside any section.
 - A run is *left* if a person opens a chapter again, or ends the kernel, between two cells.
-- A *page* is an interactive chapter that stays open after an error.
 - An *untried file* is a configuration file that was written, but whose daemon has not been restarted with it yet.
 """
 
@@ -25,7 +23,6 @@ from IPython.display import display
 
 from runbook import events, own
 from runbook._util import exit_handlers
-from runbook._util.interactive import is_batch, is_interactive, is_kernel
 from runbook._util.stdio import print_note
 from runbook.engine import changing
 from runbook.engine.applying.safe_point import Aborted
@@ -42,22 +39,23 @@ from runbook.hosts.ssh import routes, silence
 from runbook.records.machines import Machines
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.summary import Summary
+from runbook.run.launcher import Launcher
 from runbook.run.live.panels import LivePanels
 from runbook.run.rollout.kernels import stopping
 from runbook.run.rollout.resuming.scope import Scope
-from runbook.run.rollout.supervision import Supervisor, Terms
+from runbook.run.rollout.supervision import Terms
 from runbook.run.running import ending, rolling_back
 from runbook.run.running.diagnosis import SectionDiagnosis
 from runbook.run.running.inputs import Inputs
 from runbook.run.running.kept_facts import FactKeeping
 from runbook.run.running.own_cells import OwnCells
-from runbook.run.running.protocol import Runnable
 from runbook.run.running.record import ChapterRecord
 from runbook.run.running.resuming import Itinerary, StoredValues
 from runbook.run.running.sections import ChapterMisused, SectionLog
 
 if TYPE_CHECKING:
     from runbook.engine.hosts import Hosts
+    from runbook.run.chapter import Chapter
     from runbook.site import Site
 
 
@@ -73,12 +71,12 @@ class ChapterRun:
     running_method: the name and the function of the `@section` method in progress.
     """
 
-    open_chapter: ClassVar[Runnable | None] = None
+    open_chapter: ClassVar[Chapter | None] = None
     """A process has at most one open chapter. Opening another one, as rerunning a cell does, closes it."""
 
     _record: ChapterRecord  # set by `begin`
 
-    def __init__(self, chapter: Runnable, *, expects_reads: bool) -> None:
+    def __init__(self, chapter: Chapter, *, expects_reads: bool) -> None:
         self.chapter = chapter
         self.scope = Scope.of_environment()
         self.terms = Terms()
@@ -94,12 +92,11 @@ class ChapterRun:
         self.facts = FactKeeping(chapter, self.scope, expects_reads=expects_reads)
         self.diagnosis = SectionDiagnosis(chapter, self.sections)
         self.panels = LivePanels()
-        self._supervisor = Supervisor.of_environment()
-        if self._supervisor is not None:
-            trace.forward_to(self._supervisor.trace)
+        self.launcher = Launcher.detect(is_page=chapter.is_page)
+        if self.launcher.supervisor is not None:
+            trace.forward_to(self.launcher.supervisor.trace)
         self._hosts: Hosts | None = None
         self._guard: stopping.StopGuard | None = None
-        self._is_batch = is_batch()
         self._is_finished = False
         self._has_closed = False
         self._inputs: Inputs | None = None
@@ -112,8 +109,7 @@ class ChapterRun:
 
     def inherit_choices(self) -> None:
         """Set `chapter.choices` to the values that a reviewed plan or an earlier attempt has resolved."""
-        if self._supervisor is not None:
-            self.chapter.choices = self._supervisor.choices(self.chapter.number)
+        self.chapter.choices = self.launcher.fetch_choices(self.chapter.number)
 
     def begin(self, observe: Callable[[events.Event], None]) -> None:
         """Open the chapter: take the lock, record its start, and validate its prerequisites.
@@ -123,13 +119,13 @@ class ChapterRun:
         """
         if ChapterRun.open_chapter is not None:
             _close_without_raising(ChapterRun.open_chapter)
-        self._record = ChapterRecord(self.chapter, observe, keeps_notebook=self._supervisor is None)
+        self._record = ChapterRecord(self.chapter, self.launcher, observe)
         self.chapter.directory = self._record.directory
         ChapterRun.open_chapter = self.chapter
         Scope.of_open_chapter = self.scope
         exit_handlers.register(self.chapter.close)
         self._record.write_start()
-        if self._is_batch and is_kernel():  # a person may repair a host between two cells; papermill does not wait
+        if self.launcher.is_batch:
             self._remembering.enter_context(silence.remembering())
         try:
             self._own_cells.start_counting()
@@ -140,12 +136,9 @@ class ChapterRun:
             raise
 
     def watch_inputs(self) -> None:
-        """Let the cells of a notebook refuse outdated input. Call it as soon as the site is loaded.
-
-        A rollout has fixed its input, and a page has no cells.
-        """
-        if is_kernel() and self._supervisor is None and self.chapter.ends_with_error:
-            self._inputs = Inputs(self.chapter, is_by_hand=not self._is_batch)
+        """Let the cells of a notebook refuse outdated input. Call it as soon as the site is loaded."""
+        if self.launcher.watches_inputs:
+            self._inputs = Inputs(self.chapter, is_by_hand=self.launcher.is_by_hand)
             self._own_cells.on_cell = self._inputs.begin_cell
 
     def _install_stop_guard(self) -> None:
@@ -154,14 +147,13 @@ class ChapterRun:
         Records a warning if that cannot be ensured. Raises KeyboardInterrupt if the rollout is stopping already. A page
         needs no guard: it completes its action by itself.
         """
-        is_page = not self.chapter.ends_with_error
-        if self.chapter.mode is not Mode.APPLY or is_page or not is_kernel():
+        if self.chapter.mode is not Mode.APPLY or not self.launcher.has_cells:
             return
         if threading.current_thread() is threading.main_thread():  # only it can handle signals
             self._guard = stopping.StopGuard(lambda: _close_without_raising(self.chapter))
         if self._guard is None or not stopping.has_waiting_launcher():
             self._record.warn_of_launcher()
-        if self._supervisor is not None and self._supervisor.is_stopping():  # its signal came before the guard
+        if self.launcher.is_stopping():  # its signal came before the guard
             raise KeyboardInterrupt
 
     def _prepare_chapter(self) -> None:
@@ -171,10 +163,8 @@ class ChapterRun:
         """
         self._record.note_missing_chapters()
         self._record.note_parameter_warnings()
-        if self._supervisor is not None:
-            self.terms = self._supervisor.terms(self.chapter.number)
-            self.terms.refuse_edits(self.chapter.site)
-        self.facts.begin(self._supervisor, self.terms, is_batch=is_batch())
+        self.terms = self.launcher.fetch_terms(self.chapter.number, self.chapter.site)
+        self.facts.begin(self.launcher, self.terms)
         self.examine()
 
     def begin_included(self, hosts: Hosts) -> None:
@@ -190,11 +180,9 @@ class ChapterRun:
     def hosts(self) -> Hosts:
         """Return all hosts. The first call creates the object, and later calls share it and its connections."""
         if self._hosts is None:
-            from runbook.run.running.connections import (
-                hosts_for,  # a chapter that only uses HTTP need not load the engine
-            )
+            from runbook.run.running.connections import hosts_for  # it loads the engine
 
-            hosts = hosts_for(self.chapter, self.reachable, self.scope.targets, self.terms, self._supervisor)
+            hosts = hosts_for(self.chapter, self.reachable, self.scope.targets, self.terms, self.launcher)
             self._hosts = replace(hosts, admit_steps=self.admit_steps, looks_back=self._runs_own_code)
         return self._hosts
 
@@ -245,7 +233,7 @@ class ChapterRun:
         try:
             self._inputs.refuse_outdated()
         except OutdatedInput as error:
-            if self._is_batch:
+            if self.launcher.closes_after_error:
                 self._close_as_failed(error)
             raise
 
@@ -279,13 +267,13 @@ class ChapterRun:
 
     def _name_block(self, number: str) -> str:
         """Return the `call` for a section that has none. A later run with the same `call` replaces the earlier one."""
-        if is_batch():  # no cell is rerun, so each block counts
+        if self.launcher.is_batch or self.launcher.is_page:  # no cell is rerun, so each block counts
             return f"block {self.itinerary.called.count(number)}"
         return "block"
 
     def _close_if_batch(self) -> None:
         """Close the chapter if an error is about to end its notebook: the kernel then has only seconds left."""
-        if self.chapter.ends_with_error and is_batch():
+        if self.launcher.closes_after_error:
             _close_without_raising(self.chapter)
 
     def observe(self, event: events.Event) -> None:
@@ -348,7 +336,7 @@ class ChapterRun:
         summary = self._record_outcome(is_abandoned=has_refused)
         error = ending.find_error(self.chapter, summary)
         self._ending = error or summary
-        if error is not None and is_interactive():  # a traceback could show the table only as text
+        if error is not None and self.launcher.is_by_hand:  # a traceback could show the table only as text
             display(summary)
             error.displayed = True
         self.chapter.close()
@@ -381,7 +369,7 @@ class ChapterRun:
 
     def _note_owed_restarts(self) -> list[str]:
         """Record and return a warning for each daemon whose untried files stay. In a rollout, a restart may follow."""
-        if self._hosts is None or self._supervisor is not None or self.chapter.is_operation:
+        if self._hosts is None or self.launcher.is_rollout or self.chapter.is_operation:
             return []
         warnings = rolling_back.list_owed_restarts(self._hosts)
         for text in warnings:
@@ -397,7 +385,7 @@ class ChapterRun:
         self._may_leave_files = True
         if is_due and self._hosts is not None:
             title = f"files of chapter {self.chapter.number} whose restart did not follow"
-            is_shown = is_kernel() and self._own_cells.is_in_cell
+            is_shown = self.launcher.is_kernel and self._own_cells.is_in_cell
             result = rolling_back.roll_back(self._hosts.take_back, title, is_shown=is_shown)
             self._rolled_back = list(map(StepEvent.of, result.rows()))
 
@@ -442,7 +430,7 @@ class ChapterRun:
 
     def _is_left(self) -> bool:
         """Return whether a person ends the unfinished chapter between two cells, with no section cut short."""
-        if self._is_finished or not self._record.is_by_hand or not self.chapter.ends_with_error:
+        if self._is_finished or not self.launcher.may_be_left:
             return False
         if self._own_cells.was_aborted or (self._guard is not None and self._guard.has_cut_cell):
             return False
@@ -465,11 +453,11 @@ class ChapterRun:
         has_failed = bool(self.sections.started) and self.sections.started[-1].outcome is Outcome.FAILED
         if guard is None or has_failed:
             return None
-        is_end_of_notebook = guard.is_shutdown and self._is_batch
+        is_end_of_notebook = guard.is_shutdown and self.launcher.is_batch
         return None if is_end_of_notebook else guard.reason
 
 
-def _close_without_raising(chapter: Runnable) -> None:
+def _close_without_raising(chapter: Chapter) -> None:
     """Close a chapter. Print a RecordError instead of raising it, because it could hide another error."""
     try:
         chapter.close()

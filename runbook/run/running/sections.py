@@ -14,6 +14,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from IPython.display import display
 
@@ -27,7 +28,9 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
-from runbook.run.running.protocol import Runnable
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
 
 
 class ChapterMisused(RuntimeError):
@@ -41,7 +44,7 @@ class ChapterMisused(RuntimeError):
 class SectionLog:
     """The sections of one chapter. `started` has each run of a section in order, `running` the one in progress."""
 
-    def __init__(self, chapter: Runnable) -> None:
+    def __init__(self, chapter: Chapter) -> None:
         self.started: list[SectionHistory] = []
         self.running: SectionHistory | None = None
         self._chapter = chapter

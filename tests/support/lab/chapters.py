@@ -128,7 +128,7 @@ def run_notebook(
         patch.setattr("runbook.engine.checks.poll", poll_longer)
         patch.setattr(services, "STEADY", BRIEFLY)
         if isinstance(chapter, int) and mode != "apply":
-            patch.setattr("runbook.run.running.run.is_batch", lambda: True)
+            patch.setattr("runbook.run.launcher.Launcher.is_batch", True)
         for cell in nbformat.read(path, as_version=4).cells:
             if cell.cell_type == "code":
                 exec(cell.source, variables)

@@ -155,7 +155,7 @@ def test_approvals_in_the_parameters_do_not_count(site: Path, open_console: Open
 def test_a_failed_action_ends_in_every_mode(
     registry: FakeRegistry, open_console: Open, mode: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.run.running.run.is_batch", lambda: True)  # as in a kernel after a click on a button
+    monkeypatch.setattr("runbook.run.launcher.Launcher.is_batch", True)  # as in a kernel after a click on a button
 
     def unreachable(request: str) -> None:
         raise EndpointUnreachable("registry: connection refused", "start it")

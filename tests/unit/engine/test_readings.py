@@ -68,7 +68,7 @@ def begin(fleet: Fleet, working_directory: Path, monkeypatch: pytest.MonkeyPatch
         mode: str = "verify", *, kind: type[Reader] = Reader, batch: bool = True, fact: str = "old", **options: Any
     ) -> Reader:
         monkeypatch.setattr(Reader, "home", fleet["node1"].home, raising=False)
-        monkeypatch.setattr("runbook.run.running.run.is_batch", lambda: batch)
+        monkeypatch.setattr("runbook.run.launcher.Launcher.is_batch", batch)
         monkeypatch.setattr(Site, "load", lambda path: fleet.site())
         (fleet["node1"].home / "fact").write_text(fact)
         reader = kind.open("site.yml", mode, **options)

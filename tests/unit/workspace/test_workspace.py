@@ -48,7 +48,7 @@ class MasterPractice(chapter_module.Chapter):
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The record of a workspace with three chapters, which this process continues like a kernel of JupyterLab."""
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
-    monkeypatch.setattr("runbook.run.running.record.is_interactive", lambda: True)
+    monkeypatch.setattr("runbook.run.launcher.is_interactive", lambda: True)
     monkeypatch.setattr("runbook.run.running.opening.injected_names", list)
     site = Site.load(SITE)
     recording = Recording.open(site, Mode.APPLY, tmp_path / "outputs", print, takes_lock=False)

@@ -14,7 +14,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
-from runbook._util.interactive import is_batch
 from runbook.cluster.causes import Area
 from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckResult
@@ -88,7 +87,7 @@ class MesosSlaves(MesosChapter):
         """
         foreseen = self._foreseen
         self._foreseen = None
-        if not is_batch():  # a person may wait between two cells
+        if not self._chapter_run.launcher.is_batch:  # a person may wait between two cells
             return None
         follows_forecast = self._chapter_run.itinerary.called[-2:-1] == ["3.2 forecast"]
         return foreseen if follows_forecast else None

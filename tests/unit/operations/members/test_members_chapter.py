@@ -10,6 +10,7 @@ from runbook import events
 from runbook.engine import outcomes
 from runbook.engine.hosts import Hosts, Output
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import decode
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.fact import Fetched
@@ -99,4 +100,4 @@ def test_a_plan_fails_if_a_joining_host_does_not_answer(
         chapter._transition = Transition(site(slaves=3), desired)
         chapter._prepare_once()
     checks = [event for event in emitted if event["event"] == "check"]
-    assert outcomes.of_section(checks, Mode.PLAN) == "failed"
+    assert outcomes.of_section(list(map(decode, checks)), Mode.PLAN) == "failed"

@@ -16,8 +16,8 @@ from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master import checks
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.questions import master_ensemble
-from runbook.services.mesos.slave import chapter, effect, forecast, offers
 from runbook.services.mesos.slave import daemon as slaves
+from runbook.services.mesos.slave import effect, forecast, offers
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from tests.support.running.opening import opener
 
@@ -72,7 +72,7 @@ def test_only_a_verify_in_batch_reuses_the_forecast_of_the_section_before(
     read = Mock(side_effect=lambda _, hosts: {host.name: effect.Forecast(host.name) for host in hosts})
     for module in (forecast, slaves):
         monkeypatch.setattr(module, "forecasts", read)
-    monkeypatch.setattr(chapter, "is_batch", lambda: batch)
+    monkeypatch.setattr("runbook.run.launcher.Launcher.is_batch", batch)
     monkeypatch.setattr(Hosts, "rolling", Mock(return_value=None))
     opened = opener(MesosSlaves, working_directory)(SITE, mode)
     opened.show_forecast()
