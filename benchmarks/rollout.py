@@ -37,7 +37,7 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.step import Step
 from runbook.hosts.facts.host import batches_of
 from runbook.records import journal
-from runbook.run.rollout.notebooks import notebooks_in
+from runbook.run.notebooks import notebooks_in
 from runbook.steps import Absent, Directory, File, Service
 from runbook.views import svg
 

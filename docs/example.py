@@ -20,7 +20,7 @@ import rehearsal
 from rehearsal.directory import LabDirectory
 from runbook.records import index, record
 from runbook.records.verification import verify
-from runbook.run.rollout.notebooks import notebooks_in
+from runbook.run.notebooks import notebooks_in
 
 ROOT = Path(__file__).parents[1]
 EXAMPLE = ROOT / "outputs" / "example"

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from runbook.pages.console import RegistryConsole as RegistryConsole
     from runbook.run.chapter import Chapter
     from runbook.run.live.panels import Panel, PanelName
-    from runbook.run.rollout.notebooks import Notebook
+    from runbook.run.notebooks import Notebook
     from runbook.services.docker.chapter import DockerHosts as DockerHosts
     from runbook.services.marathon.chapter import MarathonChapter as MarathonChapter
     from runbook.services.mesos.master.chapter import MesosMasters as MesosMasters
@@ -77,7 +77,7 @@ def validate_arguments(notebook: Notebook, site: Site, given: Mapping[str, Any])
 
     An operation of the user's own is left to `rollout.own_code`.
     """
-    from runbook.run.rollout.notebooks import Notebook
+    from runbook.run.notebooks import Notebook
     from runbook.run.workspace.layout import FILES
 
     if (kind := operation(notebook.number)) is not None:

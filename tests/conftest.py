@@ -19,8 +19,8 @@ from runbook import events
 from runbook.hosts.ssh import routes, session
 from runbook.hosts.ssh.shell import Piece
 from runbook.records import record
-from runbook.run.rollout.startup import skip_iri_grammar
-from runbook.run.running.run import ChapterRun
+from runbook.run.kernels.startup import skip_iri_grammar
+from runbook.run.open_chapter.run import ChapterRun
 from tests.support.confinement import confine_writes
 from tests.support.lint.centos7 import violations
 from tests.support.reruns import WITH_DAEMONS, refuse_unjustified

@@ -23,7 +23,7 @@ from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
 from runbook.hosts.ssh import passwords
-from runbook.run.rollout.startup import skip_iri_grammar
+from runbook.run.kernels.startup import skip_iri_grammar
 
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",

@@ -15,8 +15,8 @@ from runbook import chapters
 from runbook._util.stdio import VISIBLE
 from runbook.cli.common import NOTEBOOK_OPTIONS
 from runbook.errors import ParameterError
+from runbook.run.notebooks import Notebook, operations_in
 from runbook.run.rollout import own_code
-from runbook.run.rollout.notebooks import Notebook, operations_in
 from runbook.site.arguments import Metavar
 
 _METAVARS: dict[Any, str] = {bool: "true|false", int: "INTEGER", float: "NUMBER", str: "TEXT", Path: "PATH"}

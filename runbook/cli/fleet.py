@@ -233,7 +233,7 @@ def _run_fleet(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> 
     from runbook.fleet import FleetRun, run
     from runbook.fleet.order import FleetAccess
     from runbook.fleet.reviewed import FleetPlan, as_rollout, concerns_plan
-    from runbook.run.rollout.approvals import last_plan
+    from runbook.run.approvals import last_plan
 
     given = _read_given_options(ctx)
     outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)

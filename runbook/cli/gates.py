@@ -51,8 +51,8 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
     from runbook._util.paths import upwards
-    from runbook.run.rollout.approvals import last_plan
-    from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
+    from runbook.run.approvals import last_plan
+    from runbook.run.approvals.reviewed_plan import ReviewedPlan
 
     name = reference
     if reference == last_plan.LAST:

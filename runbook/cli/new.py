@@ -21,7 +21,7 @@ def new(kind: str, name: str, notebooks: Path | None) -> None:
     hosts. From then on, every rollout of all chapters includes a new chapter.
     """
     from runbook._util.paths import upwards
-    from runbook.run.rollout.notebooks import Notebook
+    from runbook.run.notebooks import Notebook
     from runbook.run.workspace import scaffold
 
     write = scaffold.chapter if kind == "chapter" else scaffold.operation

@@ -65,7 +65,7 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
     Without `site_file`, only their names are validated.
     """
     from runbook import chapters
-    from runbook.run.rollout.notebooks import notebook_of
+    from runbook.run.notebooks import notebook_of
     from runbook.site import Site
 
     notebook = notebook_of(notebooks, name)
@@ -115,7 +115,7 @@ class OperateCommand(click.Command):
             super().format_help(ctx, formatter)
             return
         from runbook.cli import catalogue
-        from runbook.run.rollout.notebooks import notebook_of
+        from runbook.run.notebooks import notebook_of
 
         notebook = notebook_of(Path(words.get("notebooks") or upwards("notebooks")), words["name"])
         formatter.write_usage(f"{ctx.command_path} {notebook.number}", "SITE [-p NAME=VALUE]... [OPTIONS]")

@@ -17,7 +17,7 @@ from runbook.cli.reading import READING
 
 if TYPE_CHECKING:
     from runbook.records.verification import Verification
-    from runbook.run.rollout.anchors import AnchorAudit
+    from runbook.run.anchors import AnchorAudit
 
 
 @click.group()
@@ -125,7 +125,7 @@ def _build_verification_data(result: Verification, is_signed: bool, signatures: 
 
 def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
     """Read the digests that rollouts left on the site's hosts (anchors), and return their comparison with `outputs`."""
-    from runbook.run.rollout.anchors import AnchorAudit
+    from runbook.run.anchors import AnchorAudit
     from runbook.site import Site
 
     return AnchorAudit.of(Site.load(site), outputs)

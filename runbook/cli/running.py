@@ -23,7 +23,7 @@ from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import COMMAND_LINE, ParameterError
 
 if TYPE_CHECKING:
-    from runbook.run.rollout.finished import Finished
+    from runbook.run.progress.finished import Finished
 
 FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
 """Options that cannot be changed when a rollout is resumed."""

@@ -23,7 +23,7 @@ from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.records import files, journal, record
 from runbook.records.journal import MALFORMED, Entry, Fault
 from runbook.records.record import REPORT
-from runbook.run.rollout.approvals import last_plan
+from runbook.run.approvals import last_plan
 from runbook.secrets import redact_data
 
 FORMAT = 3

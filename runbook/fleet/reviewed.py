@@ -14,7 +14,7 @@ from runbook.fleet.history import FleetHistory
 from runbook.fleet.order import FleetOrder, FleetSite, SitePlan, refusal
 from runbook.fleet.reading import FleetRun
 from runbook.records.journal import Entry
-from runbook.run.rollout.approvals.reviewed_plan import AGAIN, FIXED
+from runbook.run.approvals.reviewed_plan import AGAIN, FIXED
 
 
 def as_rollout(opened: Entry) -> Entry:

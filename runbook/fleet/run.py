@@ -29,7 +29,7 @@ from runbook.fleet.record import SUMMARY, FleetRecord
 from runbook.fleet.reviewed import FleetPlan
 from runbook.fleet.transfer import RecordStore
 from runbook.records import record
-from runbook.run.rollout.approvals import terminal
+from runbook.run.approvals import terminal
 from runbook.site import Site
 
 

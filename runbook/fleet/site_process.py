@@ -35,9 +35,9 @@ from runbook.fleet.order import QUESTIONS
 from runbook.fleet.transfer import RecordStore
 from runbook.records import closing, files, record, signatures, templates
 from runbook.records.history import History
+from runbook.run.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.kernels import fork_server
 from runbook.run.rollout import own_code, start
-from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
-from runbook.run.rollout.kernels import fork_server
 from runbook.run.rollout.request import FleetMark, RolloutRequest
 from runbook.secrets import mask, redact, redact_data
 from runbook.site import Site
@@ -46,7 +46,7 @@ LOG = "last.log"
 """The file beside a site's records with what its last rollout printed."""
 PRELOADED = (
     "runbook.run.rollout.run",
-    "runbook.run.rollout.kernels.execution",
+    "runbook.run.kernels.execution",
     "runbook.records.report",
     "runbook.records.results",
     "runbook.engine.hosts",

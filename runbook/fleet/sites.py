@@ -13,10 +13,10 @@ from runbook._util.hashing import sha256
 from runbook._util.paths import upwards
 from runbook.errors import ParameterError, Problem
 from runbook.fleet.order import QUESTIONS, FleetOrder, FleetSite
-from runbook.run.rollout import notebooks
-from runbook.run.rollout.locks import lock_files
-from runbook.run.rollout.notebooks import Notebook
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run import notebooks
+from runbook.run.locks import lock_files
+from runbook.run.notebooks import Notebook
+from runbook.run.resuming.scope import Scope
 from runbook.run.workspace.layout import is_example
 from runbook.site import Role, Site
 

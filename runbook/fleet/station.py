@@ -28,7 +28,7 @@ from runbook.errors import RunbookError
 from runbook.fleet.job import SiteJob
 from runbook.records import files, journal
 from runbook.records.process import machine
-from runbook.run.rollout.kernels.fork_server import ForkServer, Kernel
+from runbook.run.kernels.fork_server import ForkServer, Kernel
 
 PROGRAM = "runbook.fleet.site_process"
 WATCH = 1.0

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from types import FrameType
 
-from runbook.run.rollout import signals
+from runbook.run import signals
 
 FIRST = "no further site is started; waiting for those that run. A second signal (Ctrl-C) interrupts them.\n"
 LATER = "interrupting the sites that run; each closes its record\n"

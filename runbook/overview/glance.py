@@ -23,7 +23,7 @@ from runbook.hosts.facts.names import Interfaces
 from runbook.hosts.facts.processes import CommandLines, Processes
 from runbook.hosts.facts.replies import HttpReply
 from runbook.hosts.facts.system import Uname
-from runbook.run.rollout.locks.holder import HOST_FILE
+from runbook.run.locks.holder import HOST_FILE
 from runbook.services.common.machines import is_numeric
 from runbook.services.docker.rules.bridged import plan_registry_request
 from runbook.services.docker.rules.network import bridge_faults, has_nat, lost_chains

@@ -17,8 +17,8 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import text_of
 from runbook.hosts.facts.processes import Processes
 from runbook.overview.parts import WELL, PartStatus
-from runbook.run.rollout.locks.holder import HOST_FILE, Holder
-from runbook.run.rollout.locks.lock_files import holder_of
+from runbook.run.locks.holder import HOST_FILE, Holder
+from runbook.run.locks.lock_files import holder_of
 from runbook.site import HostParameters, Site
 
 _ROWS = {

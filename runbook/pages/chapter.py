@@ -19,8 +19,8 @@ from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.workers import Throttle
 from runbook.records.summary import Summary
 from runbook.run.chapter import Chapter
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.lock import SiteLock
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.lock import SiteLock
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.steps import api

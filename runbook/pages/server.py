@@ -34,11 +34,11 @@ from runbook._util import sockets
 from runbook._util.paths import upwards
 from runbook.engine.modes import Mode
 from runbook.errors import COMMAND_LINE, ParameterError
+from runbook.run import signals
 from runbook.run.chapter import Chapter
-from runbook.run.rollout import signals
-from runbook.run.rollout.kernels import jupyter_environment
-from runbook.run.rollout.kernels.kernelspecs import OwnPython
-from runbook.run.rollout.notebooks import Notebook
+from runbook.run.kernels import jupyter_environment
+from runbook.run.kernels.kernelspecs import OwnPython
+from runbook.run.notebooks import Notebook
 from runbook.secrets import redact, register
 from runbook.site import Site
 

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 KERNELS_END = 10.0
 """Seconds to wait for the Jupyter kernels of a killed rollout."""
 ORPHANS_END = 1800.0 + KERNELS_END
-"""The same before a record is continued: a kernel may roll back for `TIMEOUT` of `run/rollout/kernels/stopping.py`."""
+"""The same before a record is continued: a kernel may roll back for `TIMEOUT` of `run/kernels/stopping.py`."""
 
 
 def close(directory: Path, note: Callable[[str], None] = print_note) -> History:

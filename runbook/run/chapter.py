@@ -11,7 +11,7 @@ which test a claim about the cluster. The *mode* decides what a step does with a
 removes it, and `verify` reports it as drift. A disruptive change first needs approval at a *gate*. All of this is
 written to the journal in the run's *record*, a directory below `outputs/`.
 
-`ChapterRun` in `runbook.run.running` manages the record, the lock, resuming and the diagnosis of a failure.
+`ChapterRun` in `runbook.run.open_chapter` manages the record, the lock, resuming and the diagnosis of a failure.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from runbook.engine.choices import Choices
 from runbook.engine.modes import Mode
 from runbook.errors import RENEW, ApplyFailed, CheckFailed, ParameterError, Problem
 from runbook.hosts.executions.execution import OWN_READING
-from runbook.run.running import opening
-from runbook.run.running.calls import SectionMethod, describe_unknown_cell
-from runbook.run.running.run import ChapterRun
+from runbook.run.open_chapter import opening
+from runbook.run.open_chapter.calls import SectionMethod, describe_unknown_cell
+from runbook.run.open_chapter.run import ChapterRun
 from runbook.site.arguments import NOTEBOOK, OperationArguments, validated
 from runbook.steps import api
 

@@ -19,7 +19,7 @@ from typing import Self
 from runbook._util.interactive import is_interactive, is_kernel
 from runbook.engine.choices import Choices
 from runbook.engine.gates.request import GateAnswer, GateRequest
-from runbook.run.rollout.supervision import Supervisor, Terms
+from runbook.run.supervision import Supervisor, Terms
 from runbook.site import Site
 
 

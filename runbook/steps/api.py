@@ -36,7 +36,7 @@ from runbook.errors import (
     TunnelFailed,
 )
 from runbook.hosts.executions.recording import StepRequests
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming.scope import Scope
 
 Client = TypeVar("Client")
 State = TypeVar("State")

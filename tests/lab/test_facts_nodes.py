@@ -106,7 +106,7 @@ def test_an_unknown_fact_is_no_change_and_no_good_verdict(
         if not isinstance(error, RunbookError):
             raise error
 
-    monkeypatch.setattr("runbook.run.running.sections._show_section_error", raise_unexpected)
+    monkeypatch.setattr("runbook.run.open_chapter.sections._show_section_error", raise_unexpected)
     healthy, changes = planned(operate, chapter, None, tmp_path)
     assert len(healthy.asked) > 3
     wrong = {}

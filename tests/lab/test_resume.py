@@ -20,7 +20,7 @@ from rehearsal import Lab
 from runbook.records import files, journal, record
 from runbook.records.process import ProcessIdentity
 from runbook.records.verification import verify
-from runbook.run.rollout.locks.lock_files import holder_of
+from runbook.run.locks.lock_files import holder_of
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import changed

@@ -42,7 +42,7 @@ AREAS = {
         "engine/restarting/untried.py",
         "engine/undo/former_files.py",
     ),
-    "limit": ("engine/gates/limit.py", "engine/applying/limited.py", "run/rollout/approvals/plan_limit.py"),
+    "limit": ("engine/gates/limit.py", "engine/applying/limited.py", "run/approvals/plan_limit.py"),
     "gates": (
         "engine/gates/approval.py",
         "engine/gates/consent.py",

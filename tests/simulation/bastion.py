@@ -15,10 +15,10 @@ import pytest
 from runbook.errors import ForwardingForbidden, HostUnreachable, LockHeld, TunnelFailed
 from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.tunnel import Tunnel
-from runbook.run.rollout.locks.cluster_lock import ClusterLock
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.host_lock import HostHeld, HostLock
-from runbook.run.rollout.recording import Recording
+from runbook.run.locks.cluster_lock import ClusterLock
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.host_lock import HostHeld, HostLock
+from runbook.run.recording import Recording
 from runbook.services.common.http.client import Answer, Endpoint
 from runbook.site import Site
 

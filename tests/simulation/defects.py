@@ -19,7 +19,7 @@ from runbook.operations.backup import mesos, saving
 from runbook.operations.backup.undo import Undo
 from runbook.operations.drain.plan import DrainPlan
 from runbook.operations.drain.surplus import OriginalSizes, Surplus
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming.scope import Scope
 from runbook.services.common.daemon import writing, znodes
 from runbook.services.marathon.apps.deployments import AppStep
 from runbook.services.marathon.model import MarathonApp

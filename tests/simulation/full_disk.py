@@ -15,9 +15,9 @@ import pytest
 from runbook.engine.modes import Mode
 from runbook.records import closing, notification, record
 from runbook.records.history import History
-from runbook.run.rollout import anchors
-from runbook.run.rollout.recording import Recording
-from runbook.run.running.record import ChapterRecord
+from runbook.run import anchors
+from runbook.run.open_chapter.record import ChapterRecord
+from runbook.run.recording import Recording
 from runbook.site import Site
 
 from . import bad_values
@@ -66,7 +66,7 @@ def install(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Recording, "open", closable)
     patch.setattr(record, "journal_of", open_journal)
     patch.setattr(closing, "close", _close)
-    patch.setattr("runbook.run.running.record.write_to_terminal", print)
+    patch.setattr("runbook.run.open_chapter.record.write_to_terminal", print)
     patch.setattr(anchors, "publish", lambda *arguments: None)
     patch.setattr(notification, "send", lambda directory, outcome, *more: World.process.notified.append(outcome))
 

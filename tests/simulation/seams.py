@@ -38,10 +38,10 @@ from runbook.operations.backup import configuration
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
 from runbook.records import record
-from runbook.run.rollout.progress import Channel
-from runbook.run.rollout.recording import Recording
-from runbook.run.running import sections
-from runbook.run.running.diagnosis import SectionDiagnosis
+from runbook.run.open_chapter import sections
+from runbook.run.open_chapter.diagnosis import SectionDiagnosis
+from runbook.run.progress import Channel
+from runbook.run.recording import Recording
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http import client as http
 from runbook.services.mesos.master import daemon as mesos

@@ -16,7 +16,8 @@ from runbook.engine.step import check_name, check_path
 from runbook.hosts.facts import HostFacts
 from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
-from runbook.run.rollout import outline, shared_facts
+from runbook.run import shared_facts
+from runbook.run.cells import outline
 from runbook.services.common import typed_table
 from runbook.services.common.daemon import addresses, hiding
 from runbook.services.common.daemon.flags import Flags

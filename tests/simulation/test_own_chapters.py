@@ -10,8 +10,8 @@ import pytest
 
 from runbook.engine.step import Step
 from runbook.run.chapter import Chapter, section
-from runbook.run.running import connections
-from runbook.run.running.run import ChapterRun
+from runbook.run.open_chapter import connections
+from runbook.run.open_chapter.run import ChapterRun
 from runbook.services.mesos.slave.forecast import ENDED_TASKS
 from runbook.steps import Absent, File, Lines, Service
 

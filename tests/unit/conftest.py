@@ -17,8 +17,8 @@ from runbook import cli
 from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.session import SshSession
 from runbook.records import record
-from runbook.run.rollout import anchors
-from runbook.run.rollout.locks.cluster_lock import ClusterLock
+from runbook.run import anchors
+from runbook.run.locks.cluster_lock import ClusterLock
 from runbook.secrets import redaction
 from runbook.services.common.daemon import addresses
 from runbook.services.common.machines import is_relative

@@ -31,11 +31,11 @@ from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.records.verification import verify
 from runbook.run import chapter
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.lock import SiteLock
-from runbook.run.rollout.locks.lock_files import holder_of
-from runbook.run.running.run import ChapterRun
-from runbook.run.running.sections import ChapterMisused
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.lock import SiteLock
+from runbook.run.locks.lock_files import holder_of
+from runbook.run.open_chapter.run import ChapterRun
+from runbook.run.open_chapter.sections import ChapterMisused
 from runbook.site import Site
 from runbook.site.arguments import OperationArguments
 from tests.support.running.notebook_runs import SITE

@@ -12,7 +12,7 @@ from jupyter_client.manager import KernelManager
 
 from runbook._util.concurrency import poll
 from runbook.records import record
-from runbook.run.rollout.kernels.kernelspecs import KERNEL, OwnPython
+from runbook.run.kernels.kernelspecs import KERNEL, OwnPython
 from tests.support.running.notebook_runs import SITE, kernel_environment
 
 FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]

@@ -21,8 +21,8 @@ from rich.console import Console
 
 from runbook import events, output
 from runbook.engine.modes import Mode
+from runbook.run.kernels import execution
 from runbook.run.rollout import run
-from runbook.run.rollout.kernels import execution
 from runbook.secrets import register
 from tests.support.running.notebook_runs import FIXTURES, SITE
 

@@ -14,7 +14,7 @@ from runbook.errors import ChapterFailed, DriftFound
 from runbook.records import record
 from runbook.records.history import History
 from runbook.run.chapter import Chapter
-from runbook.run.rollout.finished import Finished
+from runbook.run.progress.finished import Finished
 from tests.support.running.opening import opener
 
 SITE = "name: practice\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"

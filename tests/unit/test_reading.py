@@ -18,8 +18,8 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.tunnel import Tunnel
 from runbook.run.chapter import Chapter, section
-from runbook.run.running.run import ChapterRun
-from runbook.run.running.sections import ChapterMisused
+from runbook.run.open_chapter.run import ChapterRun
+from runbook.run.open_chapter.sections import ChapterMisused
 from runbook.site import Site
 
 SITE = """

@@ -26,7 +26,7 @@ from runbook.engine.modes import Status
 from runbook.engine.results import StepResult
 from runbook.errors import LockHeld, RecordError
 from runbook.events import Note, emit_note, emit_progress
-from runbook.run.rollout.locks.lock_files import lock_files
+from runbook.run.locks.lock_files import lock_files
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 

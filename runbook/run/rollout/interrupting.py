@@ -14,10 +14,10 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from runbook._util.stdio import write_to_terminal
-from runbook.run.rollout import signals
+from runbook.run import signals
 
 if TYPE_CHECKING:
-    from runbook.run.rollout.kernels.kernel import NotebookKernel
+    from runbook.run.kernels.kernel import NotebookKernel
 
 STOPPING = (
     "stopping at a safe point: a restart in progress ends first, with its rollback, and nothing more begins. "

@@ -15,7 +15,7 @@ from typing import Any
 
 from runbook import own
 from runbook.errors import ParameterError, Problem
-from runbook.run.rollout.notebooks import Notebook
+from runbook.run.notebooks import Notebook
 from runbook.site import Site
 from runbook.site.own import sections_of
 

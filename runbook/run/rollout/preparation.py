@@ -20,13 +20,14 @@ from runbook import own
 from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, Problem
 from runbook.events import Note
-from runbook.run.rollout import anchors, loaded, notebooks, own_code
-from runbook.run.rollout.approvals.last_plan import terminal_name
-from runbook.run.rollout.notebooks import Notebook
+from runbook.run import anchors, loaded, notebooks
+from runbook.run.approvals.last_plan import terminal_name
+from runbook.run.notebooks import Notebook
+from runbook.run.resuming.interval import Span
+from runbook.run.resuming.scope import Scope
+from runbook.run.rollout import own_code
 from runbook.run.rollout.request import RolloutRequest
-from runbook.run.rollout.resuming.interval import Span
-from runbook.run.rollout.resuming.scope import Scope
-from runbook.run.rollout.supervision import Terms
+from runbook.run.supervision import Terms
 from runbook.site import Site
 from runbook.site.digest import SUFFIXES
 from runbook.site.rollout_secrets import check_rollout_secrets, register_secrets

@@ -17,15 +17,15 @@ from typing import TYPE_CHECKING, Any, Self, TypedDict
 from runbook._util.paths import upwards
 from runbook.engine.choices import Choices
 from runbook.engine.modes import Mode
-from runbook.run.rollout.approvals.approving import NOTHING, Approving
-from runbook.run.rollout.resuming.scope import EVERYTHING, Scope
+from runbook.run.approvals.approving import NOTHING, Approving
+from runbook.run.resuming.scope import EVERYTHING, Scope
 
 if TYPE_CHECKING:  # some import papermill, which must not delay the start of the fork server
     from rich.console import Console
 
-    from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
-    from runbook.run.rollout.kernels.fork_server import ForkServer
-    from runbook.run.rollout.resuming.attempts import Resumption
+    from runbook.run.approvals.reviewed_plan import ReviewedPlan
+    from runbook.run.kernels.fork_server import ForkServer
+    from runbook.run.resuming.attempts import Resumption
 
 CELL_TIMEOUT = 3600
 """Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""

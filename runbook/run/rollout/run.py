@@ -36,22 +36,24 @@ from runbook.records import banner, files, journal, record
 from runbook.records.briefing import changes, failures
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import ChapterHistory, History
-from runbook.run.rollout import interrupting, parameter_cells, progress
-from runbook.run.rollout.approvals import terminal
-from runbook.run.rollout.approvals.plan_limit import current_limit
-from runbook.run.rollout.finished import Finished
+from runbook.run import progress
+from runbook.run.approvals import terminal
+from runbook.run.approvals.plan_limit import current_limit
+from runbook.run.cells import parameter_cells
+from runbook.run.cells.masking import serialize
+from runbook.run.kernels.engine import RunbookEngine
+from runbook.run.kernels.kernel import NotebookKernel
+from runbook.run.kernels.pulse import Pulse
+from runbook.run.notebooks import KERNEL, Notebook
+from runbook.run.progress.finished import Finished
+from runbook.run.recording import Recording
+from runbook.run.resuming.left_out import note_left_out
+from runbook.run.rollout import interrupting
 from runbook.run.rollout.interrupting import Interrupted
-from runbook.run.rollout.kernels.engine import RunbookEngine
-from runbook.run.rollout.kernels.kernel import NotebookKernel
-from runbook.run.rollout.masking import serialize
-from runbook.run.rollout.notebooks import KERNEL, Notebook
 from runbook.run.rollout.preparation import Preparation, prepare
-from runbook.run.rollout.pulse import Pulse
-from runbook.run.rollout.recording import Recording
 from runbook.run.rollout.request import RolloutRequest
-from runbook.run.rollout.resuming.left_out import note_left_out
 from runbook.run.rollout.side_by_side import Lanes, independent, is_shipped
-from runbook.run.rollout.supervision import Terms, supervising
+from runbook.run.supervision import Terms, supervising
 from runbook.secrets import redact_data
 from runbook.site import settings
 from runbook.views.lines import fitted

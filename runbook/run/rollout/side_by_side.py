@@ -21,7 +21,7 @@ from nbformat import NotebookNode
 
 from runbook.engine.modes import Mode
 from runbook.hosts.ssh.login import Login
-from runbook.run.rollout.notebooks import Notebook
+from runbook.run.notebooks import Notebook
 from runbook.site import Site
 
 AT_ONCE = 4

@@ -22,13 +22,13 @@ from typing import TYPE_CHECKING, Any
 from runbook.errors import RecordError
 from runbook.records import record
 from runbook.records.history import History
-from runbook.run.rollout.kernels import fork_server
+from runbook.run.kernels import fork_server
 from runbook.run.rollout.request import Options, Retried, RolloutRequest
 from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
-    from runbook.run.rollout.finished import Finished
-    from runbook.run.rollout.resuming.attempts import Resumption
+    from runbook.run.progress.finished import Finished
+    from runbook.run.resuming.attempts import Resumption
 
 APPROVING = ("yes", "approve", "reason")
 
@@ -63,8 +63,8 @@ def request_to_resume(
     attempt still limits the changes, unless another plan is given or changed files were accepted. Raises RecordError,
     and the errors of `Resumption.of`.
     """
-    from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
-    from runbook.run.rollout.resuming.attempts import Resumption
+    from runbook.run.approvals.reviewed_plan import ReviewedPlan
+    from runbook.run.resuming.attempts import Resumption
 
     history = _read_history(directory)
     options = {**_inherit_options(history), **given, "mode": history.mode, "outputs": directory.parent}
@@ -83,7 +83,7 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
     It has the mode and options of that rollout, unless `given` overrides them, and ends by naming what is still
     unfinished. Raises RecordError if no host failed.
     """
-    from runbook.run.rollout.resuming import attempts as resuming
+    from runbook.run.resuming import attempts as resuming
 
     history = _read_history(directory)
     scope = resuming.failed_part(directory, history)

@@ -14,10 +14,10 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_outp
 from runbook import own
 from runbook.errors import ParameterError
 from runbook.records import files, journal, record, viewing
-from runbook.run.rollout.kernels.engine import has_parameters
-from runbook.run.rollout.masking import serialize
-from runbook.run.rollout.notebooks import KERNEL, Notebook, needs
-from runbook.run.rollout.parameter_cells import with_values
+from runbook.run.cells.masking import serialize
+from runbook.run.cells.parameter_cells import with_values
+from runbook.run.kernels.engine import has_parameters
+from runbook.run.notebooks import KERNEL, Notebook, needs
 from runbook.run.workspace.state import StatusPanel, WorkspaceState, chapters, find_record
 from runbook.site import Site
 

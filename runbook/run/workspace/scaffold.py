@@ -15,7 +15,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 import runbook
 from runbook import own
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
-from runbook.run.rollout.notebooks import KERNEL, notebooks_in
+from runbook.run.notebooks import KERNEL, notebooks_in
 from runbook.site import GATES
 from runbook.site.values import shortened
 

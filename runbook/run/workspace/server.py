@@ -24,9 +24,9 @@ from runbook._util.paths import upwards
 from runbook._util.stdio import write_to_terminal
 from runbook.engine.modes import Mode
 from runbook.records import record
-from runbook.run.rollout import signals
-from runbook.run.rollout.kernels import jupyter_environment
-from runbook.run.rollout.recording import Recording
+from runbook.run import signals
+from runbook.run.kernels import jupyter_environment
+from runbook.run.recording import Recording
 from runbook.run.workspace import copies, settings
 from runbook.run.workspace.state import WORKING_COPIES, StatusPanel
 from runbook.secrets import register
@@ -113,7 +113,7 @@ def _stop_on_signals(server: Any) -> Iterator[None]:
     """In the block, stop the server at the first signal, and kill applying kernels at a second; afterwards, ignore
     signals. The shutdown waits for each chapter in mode `apply`.
     """
-    from runbook.run.rollout.kernels.provisioner import WaitingProvisioner  # a chapter need not load jupyter_client
+    from runbook.run.kernels.provisioner import WaitingProvisioner  # a chapter need not load jupyter_client
 
     first_at: float | None = None
     applying: list[WaitingProvisioner] = []

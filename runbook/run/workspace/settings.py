@@ -70,7 +70,7 @@ def configuration(record: Path, directory: Path, port: int, retries: int, token:
     `record` is the directory that it serves, `directory` the temporary one of `write_defaults`. If `port` is in use,
     the next `retries` ports are tried.
     """
-    from runbook.run.rollout.kernels.kernelspecs import OwnPython  # a chapter need not load jupyter_client
+    from runbook.run.kernels.kernelspecs import OwnPython  # a chapter need not load jupyter_client
 
     return {
         "ServerApp": {

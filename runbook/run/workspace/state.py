@@ -18,7 +18,7 @@ from runbook.errors import HINT
 from runbook.records import files, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
-from runbook.run.rollout import outline
+from runbook.run.cells import outline
 from runbook.views.marks import UNFINISHED, Tone, mark_of
 
 NOT_RUN, NOT_FINISHED = "not run", "not finished"

@@ -41,7 +41,7 @@ from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts.lines import facts
 from runbook.hosts.ssh.heartbeat import BEATING
 from runbook.hosts.ssh.shell import quote
-from runbook.run.rollout import signals
+from runbook.run import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry

@@ -23,9 +23,9 @@ from runbook.cluster.cluster import Cluster
 from runbook.engine.gates.consent import Consent
 from runbook.engine.typed_events import StepEvent
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
+from runbook.run.approvals.plan_limit import limit_of
 from runbook.run.chapter import Chapter
-from runbook.run.rollout.approvals.plan_limit import limit_of
-from runbook.run.rollout.supervision import Supervisor, Terms, supervising
+from runbook.run.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.questions import marathon_framework, marathon_instances
 from runbook.services.mesos.questions import master_ensemble, slave_registrations

@@ -71,10 +71,10 @@ from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
 from runbook.operations.move_registry.steps import retired_container
+from runbook.run import anchors
 from runbook.run.chapter import Chapter
-from runbook.run.rollout import anchors
-from runbook.run.rollout.locks import host_lock
-from runbook.run.rollout.locks.holder import Holder
+from runbook.run.locks import host_lock
+from runbook.run.locks.holder import Holder
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.containers import DaemonContainer
@@ -441,8 +441,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "engine.hosts.Hosts.run": lambda: ":",
         "engine.hosts.Hosts.run_own": lambda: ":",
         "engine.hosts.Hosts.run_recorded": lambda: ":",
-        "run.rollout.anchors.log": lambda: anchors.log_script(anchor),
-        "run.rollout.anchors.logged": lambda: anchors.LOGGED,
+        "run.anchors.log": lambda: anchors.log_script(anchor),
+        "run.anchors.logged": lambda: anchors.LOGGED,
         "services.common.drills.RememberedDrill._run_on_managed_hosts": ask(
             lambda hosts: RememberedDrill(hosts, "x", 0)._save_result(note)
         ),

@@ -20,7 +20,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 from runbook.cli import main
 from runbook.records import record
-from runbook.run.rollout.kernels import fork_server
+from runbook.run.kernels import fork_server
 from tests.support.paths import CHECKOUT
 
 FIXTURES = CHECKOUT / "tests" / "unit" / "notebooks"

@@ -13,7 +13,7 @@ from runbook.cluster.causes.diagnosis import for_site
 from runbook.engine.modes import Mode
 from runbook.engine.targets import Targets
 from runbook.errors import ApplyFailed
-from runbook.run.running.diagnosis import SectionDiagnosis
+from runbook.run.open_chapter.diagnosis import SectionDiagnosis
 from runbook.views.findings import ApplyCommand, Finding, Findings
 
 

@@ -16,7 +16,7 @@ from runbook.cli.running import Invocation
 from runbook.errors import PROBLEMS_SHOWN, AuthenticationRefused, ParameterError, Problem
 from runbook.hosts.ssh import transport
 from runbook.records import record
-from runbook.run.rollout.notebooks import choose, notebooks_in
+from runbook.run.notebooks import choose, notebooks_in
 from runbook.site import Site
 
 ROOT = Path(__file__).parents[3]

@@ -26,7 +26,7 @@ from runbook.records import results
 from runbook.records.briefing import operations
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import History
-from runbook.run.rollout.notebooks import Notebook, operations_in
+from runbook.run.notebooks import Notebook, operations_in
 from runbook.site.arguments import OperationArguments, validated
 from runbook.views.findings import Finding, Findings
 from runbook.views.headroom import Gauge, Headroom

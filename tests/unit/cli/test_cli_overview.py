@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from runbook import cli
 from runbook.cli.overview import LISTED
-from runbook.run.rollout.notebooks import operations_in
+from runbook.run.notebooks import operations_in
 
 ROOT = Path(__file__).parents[3]
 

@@ -9,8 +9,8 @@ import pytest
 import requests
 from nbformat.v4 import new_code_cell, new_notebook
 
-from runbook.run.rollout.kernels.engine import RunbookEngine
-from runbook.run.rollout.kernels.kernel import NotebookKernel
+from runbook.run.kernels.engine import RunbookEngine
+from runbook.run.kernels.kernel import NotebookKernel
 from tests.support.doubles.http_server import Loopback, answer
 from tests.support.running.console_server import free_port, serving
 from tests.support.running.fleet_commands import machine

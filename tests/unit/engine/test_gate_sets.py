@@ -17,8 +17,8 @@ from runbook.engine.gates.request import GateRequest
 from runbook.engine.modes import Mode
 from runbook.engine.typed_events import ExpectedGate
 from runbook.errors import GateRefused
-from runbook.run.rollout.approvals.approving import Approving
-from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.approvals.approving import Approving
+from runbook.run.approvals.reviewed_plan import ReviewedPlan
 from runbook.steps import Command, File, api
 from tests.support.hosts.local import MINE
 from tests.support.hosts.loopback import Fleet

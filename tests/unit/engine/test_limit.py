@@ -19,7 +19,7 @@ from runbook.engine.step import Step
 from runbook.engine.typed_events import StepEvent
 from runbook.errors import GateRefused
 from runbook.hosts.ssh.shell import quote
-from runbook.run.rollout.approvals.plan_limit import limit_of
+from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Absent, Command, File, Lines, api
 from tests.support.hosts.loopback import Fleet
 from tests.unit.steps.test_api_step import Service, Value

@@ -18,8 +18,8 @@ from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.system import ReaderId
 from runbook.records import journal
 from runbook.run.chapter import Chapter, section
-from runbook.run.rollout.resuming.interval import Span
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming.interval import Span
+from runbook.run.resuming.scope import Scope
 from runbook.site import HostParameters, Site
 from runbook.steps import Command, Lines
 from tests.support.hosts.loopback import Fleet

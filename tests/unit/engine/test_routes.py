@@ -344,7 +344,7 @@ ALLOWED = {
     ("signing/timestamps.py", "requests.post"): "a timestamp authority is no service of the cluster",
     ("_util/sockets.py", "socket.socket"): "listens",
     ("fleet/cluster.py", "socket.socket"): "asks the kernel for the route to the scheduler, and sends nothing",
-    ("run/rollout/kernels/fork_server.py", "socket.socket"): "an inherited Unix socket",
+    ("run/kernels/fork_server.py", "socket.socket"): "an inherited Unix socket",
 }
 
 

@@ -17,8 +17,8 @@ from runbook.hosts.ssh.session import ConnectionLost
 from runbook.hosts.ssh.shell import Piece
 from runbook.hosts.ssh.streams import read_stream, write_stream
 from runbook.hosts.ssh.sudo import SUDO
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.host_lock import HostHeld, HostLock
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.host_lock import HostHeld, HostLock
 from runbook.secrets import mask
 from tests.support.hosts.loopback import Fleet, ask, soon
 from tests.support.hosts.ssh_server import Faults, SshServer

@@ -13,7 +13,7 @@ from runbook.errors import EndpointUnreachable
 from runbook.hosts import trace
 from runbook.hosts.facts.files import FileText
 from runbook.hosts.ssh.streams import read_stream
-from runbook.run.rollout.supervision import Supervisor, Terms, supervising
+from runbook.run.supervision import Supervisor, Terms, supervising
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command
 from tests.support.doubles.http_server import Loopback, answer

@@ -16,7 +16,7 @@ from runbook.engine.modes import Mode, Status
 from runbook.engine.step import Step
 from runbook.engine.typed_events import StepEvent
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
-from runbook.run.rollout.approvals.plan_limit import limit_of
+from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Command
 from tests.support.hosts.loopback import Fleet
 from tests.unit.engine.test_waves import WELL, Person, Restart, restarted, tasks

@@ -34,7 +34,7 @@ from runbook.hosts.facts.logs import JournalMatches, LogMatches
 from runbook.hosts.facts.system import BOOT_ID
 from runbook.hosts.ssh import routes
 from runbook.operations.cluster_check import backups
-from runbook.run.rollout.progress import channel
+from runbook.run.progress import channel
 from runbook.services.common import zookeeper_session
 from runbook.services.platform.rules import disks
 from runbook.site import Site

@@ -37,7 +37,7 @@ from runbook.operations.cluster_check.comparison import SectionComparison, Secti
 from runbook.overview import Overview, preflight
 from runbook.records import notification
 from runbook.records.record import history_of
-from runbook.run.rollout import anchors
+from runbook.run import anchors
 from runbook.secrets import Secret
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.drills import why_off

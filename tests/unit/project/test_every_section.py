@@ -13,7 +13,7 @@ import tenacity
 
 from runbook.engine.modes import Mode
 from runbook.errors import ChapterFailed
-from runbook.run.running.run import ChapterRun
+from runbook.run.open_chapter.run import ChapterRun
 from tests.support.frames import list_untyped, run_cell
 
 ROOT = Path(__file__).parents[3]

@@ -19,7 +19,7 @@ from runbook import cli
 from runbook.engine.modes import Mode
 from runbook.records import record
 from runbook.records.closing import close_abandoned
-from runbook.run.rollout.notebooks import notebooks_in
+from runbook.run.notebooks import notebooks_in
 from runbook.site import Site
 
 

@@ -12,8 +12,8 @@ import pytest
 import tenacity
 
 from runbook.chapters import ZooKeeper
-from runbook.run.rollout.progress.channel import Channel
-from runbook.run.running.run import ChapterRun
+from runbook.run.open_chapter.run import ChapterRun
+from runbook.run.progress.channel import Channel
 from tests.support.frames import list_untyped, run_cell
 from tests.support.recorded.cluster.recording import ClusterRecording, load_all
 from tests.support.recorded.cluster.replay import replay

@@ -3,7 +3,7 @@
 import papermill
 import pytest
 
-from runbook.run.rollout.notebooks import Notebook
+from runbook.run.notebooks import Notebook
 from tests.support.paths import CHECKOUT
 
 NOTEBOOKS = sorted(path for path in (CHECKOUT / "notebooks").rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)

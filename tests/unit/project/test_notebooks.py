@@ -11,7 +11,7 @@ from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_output
 
 from runbook import chapters
-from runbook.run.rollout.outline import sections_of
+from runbook.run.cells.outline import sections_of
 from tests.support.lint.notebooks import lint
 
 ROOT = Path(__file__).parents[3] / "notebooks"

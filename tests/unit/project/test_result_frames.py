@@ -19,7 +19,7 @@ from runbook.overview.preflight import Preflight
 from runbook.records.history import ChapterHistory
 from runbook.records.section_history import SectionHistory
 from runbook.records.summary import Summary
-from runbook.run.rollout.outline import ATTRIBUTE
+from runbook.run.cells.outline import ATTRIBUTE
 from runbook.services.registry.garbage import Garbage, GarbageBlob
 from runbook.views.availability import Availability, Sample, ServiceLane
 from runbook.views.distribution import Distribution

@@ -20,7 +20,7 @@ from runbook.records.process import ProcessIdentity, machine
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
-from runbook.run.rollout.kernels import stopping
+from runbook.run.kernels import stopping
 from runbook.site import Site
 from tests.support.samples.records import SITE, Event, begin, chapter, section, small, step, write
 

@@ -17,9 +17,9 @@ from runbook.records.coverage import Coverage
 from runbook.records.pruning import Pruning
 from runbook.records.record import RECORD, REPORT
 from runbook.records.verification import verify
-from runbook.run.rollout.resuming import attempts as resuming
-from runbook.run.rollout.resuming.attempts import Resumption
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming import attempts as resuming
+from runbook.run.resuming.attempts import Resumption
+from runbook.run.resuming.scope import Scope
 from runbook.site import Site
 from tests.support.samples.records import SITE, Event, chapter, check, section, small, step, write
 

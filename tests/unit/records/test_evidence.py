@@ -26,7 +26,7 @@ from runbook.records import closing, files, journal, record, statement
 from runbook.records.record import RECORD
 from runbook.records.statement import PROVENANCE, VERIFICATION
 from runbook.records.verification import chain_in, verify
-from runbook.run.rollout import anchors
+from runbook.run import anchors
 from runbook.signing import keys
 from runbook.signing.envelope import Envelope
 from runbook.site import settings

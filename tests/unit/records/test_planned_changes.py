@@ -11,7 +11,7 @@ from runbook.engine.modes import Mode
 from runbook.fleet.results import SiteResult
 from runbook.records import closing, record
 from runbook.records.verification import verify
-from runbook.run.rollout.finished import Finished
+from runbook.run.progress.finished import Finished
 from tests.support.samples.records import begin, chapter, section, step, write
 
 WOULD = "would change"

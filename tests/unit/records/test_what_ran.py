@@ -26,9 +26,9 @@ from runbook.hosts.ssh.streams import write_stream
 from runbook.records import host_history, journal, record
 from runbook.records.record import history_of
 from runbook.records.verification import verify
-from runbook.run.rollout.recording import Recording
-from runbook.run.rollout.resuming.scope import Scope
-from runbook.run.running.sections import ChapterMisused
+from runbook.run.open_chapter.sections import ChapterMisused
+from runbook.run.recording import Recording
+from runbook.run.resuming.scope import Scope
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command, File, Lines
 from runbook.steps.api import ApiStep

@@ -13,8 +13,8 @@ from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, N
 
 from runbook.engine.modes import Mode
 from runbook.records import closing, record
-from runbook.run.rollout import anchors
-from runbook.run.rollout.recording import Recording
+from runbook.run import anchors
+from runbook.run.recording import Recording
 from runbook.site import Site
 from tests.support.samples.records import SITE, small
 

@@ -24,7 +24,7 @@ from runbook._util.hashing import file_sha256
 from runbook.cli import main
 from runbook.engine.gates.request import GateAnswer
 from runbook.records import journal
-from runbook.run.rollout.approvals.terminal import Terminal
+from runbook.run.approvals.terminal import Terminal
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, notebook
 
 CELLS = ('chapter.end("tag-*", "delete-tag")', 'chapter.end("task-*", "kill-task")')

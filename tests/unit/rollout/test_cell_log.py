@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.run.rollout.kernels import cell_log
-from runbook.run.rollout.kernels.cell_log import RanCell
+from runbook.run.kernels import cell_log
+from runbook.run.kernels.cell_log import RanCell
 
 ERROR = {"ename": "ValueError", "evalue": "the error", "traceback": []}
 

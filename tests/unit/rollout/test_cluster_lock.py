@@ -11,9 +11,9 @@ import pytest
 
 from runbook._util.concurrency import poll, run_concurrently
 from runbook.errors import LockHeld, LockUnavailable
-from runbook.run.rollout.locks import cluster_lock, host_lock
-from runbook.run.rollout.locks.cluster_lock import ClusterLock
-from runbook.run.rollout.locks.holder import Holder
+from runbook.run.locks import cluster_lock, host_lock
+from runbook.run.locks.cluster_lock import ClusterLock
+from runbook.run.locks.holder import Holder
 from tests.support.hosts.loopback import Fleet, running, within
 
 Take = Callable[..., ClusterLock]

@@ -14,7 +14,7 @@ from nbformat.v4 import new_code_cell, new_notebook
 
 from runbook.cli import main
 from runbook.errors import ParameterError
-from runbook.run.rollout.notebooks import Notebook
+from runbook.run.notebooks import Notebook
 from tests.support.running.entries import COMMANDS, NOTEBOOK, SITE, shop_in
 
 SHIPPED = sorted((Path(__file__).parents[3] / "notebooks").glob("**/*.ipynb"))

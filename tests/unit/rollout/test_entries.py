@@ -17,7 +17,7 @@ from rehearsal.waiting import until
 from runbook.engine.applying.safe_point import DEFERRED
 from runbook.records import record
 from runbook.records.verification import verify
-from runbook.run.running.record import UNSAFE_LAUNCHER
+from runbook.run.open_chapter.record import UNSAFE_LAUNCHER
 from tests.support.running.entries import COMMANDS, NOTEBOOK, TIMEOUT, is_alive, shop_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -176,7 +176,7 @@ def test_an_abort_by_the_stop_button_is_no_clean_stop(shop):
 
 @LONG
 def test_a_kernel_that_finds_no_safe_point_exits(shop):
-    limit = "from runbook.run.rollout.kernels import stopping\n\nstopping.TIMEOUT = 1"
+    limit = "from runbook.run.kernels import stopping\n\nstopping.TIMEOUT = 1"
     shop.write_notebook("apply", limit, "chapter.daemon()")
     shop.start_daemon()
     shop.start(COMMANDS["papermill"]("apply"))

@@ -15,11 +15,11 @@ from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_notebook
 
 import runbook
-from runbook.run.rollout.kernels.engine import RunbookEngine
-from runbook.run.rollout.kernels.fork_server import ForkServer
-from runbook.run.rollout.kernels.forked_kernels import ForkedProvisioner
-from runbook.run.rollout.kernels.kernel import NotebookKernel
-from runbook.run.rollout.kernels.kernelspecs import KERNEL
+from runbook.run.kernels.engine import RunbookEngine
+from runbook.run.kernels.fork_server import ForkServer
+from runbook.run.kernels.forked_kernels import ForkedProvisioner
+from runbook.run.kernels.kernel import NotebookKernel
+from runbook.run.kernels.kernelspecs import KERNEL
 
 pytestmark = pytest.mark.slow
 

@@ -10,9 +10,9 @@ import pytest
 from nbformat.v4 import new_code_cell, new_notebook
 
 from runbook.errors import ParameterError
-from runbook.run.rollout.notebooks import notebooks_in
-from runbook.run.rollout.outline import sections_of
-from runbook.run.rollout.resuming.interval import Outline, Span, select
+from runbook.run.cells.outline import sections_of
+from runbook.run.notebooks import notebooks_in
+from runbook.run.resuming.interval import Outline, Span, select
 
 NOTEBOOKS = notebooks_in(Path(__file__).parents[3] / "notebooks")
 

@@ -11,8 +11,8 @@ from nbformat.v4 import new_code_cell, new_notebook, new_output
 
 from runbook import secrets
 from runbook.records import notebook_files
-from runbook.run.rollout import notebook_copy
-from runbook.run.rollout.masking import NotebookSerializer
+from runbook.run.cells import notebook_copy
+from runbook.run.cells.masking import NotebookSerializer
 
 
 @pytest.fixture

@@ -19,12 +19,12 @@ from runbook.fleet.record import FleetRecord
 from runbook.fleet.reviewed import as_rollout
 from runbook.records import closing, record
 from runbook.records.history import History
-from runbook.run.rollout import loaded
-from runbook.run.rollout.approvals import last_plan
-from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
-from runbook.run.rollout.notebooks import Notebook, further_sources
-from runbook.run.rollout.resuming import attempts as resuming
-from runbook.run.rollout.supervision import Terms
+from runbook.run import loaded
+from runbook.run.approvals import last_plan
+from runbook.run.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.notebooks import Notebook, further_sources
+from runbook.run.resuming import attempts as resuming
+from runbook.run.supervision import Terms
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, kernel_environment
 from tests.support.samples import records as samples

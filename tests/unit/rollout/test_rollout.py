@@ -17,12 +17,12 @@ from runbook.cli import main
 from runbook.errors import LockHeld, RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
+from runbook.run.kernels import engine
+from runbook.run.locks import lock_files
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.lock import SiteLock
 from runbook.run.rollout import run
 from runbook.run.rollout.interrupting import CLOSING, Interrupted, stop_on_signals
-from runbook.run.rollout.kernels import engine
-from runbook.run.rollout.locks import lock_files
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.lock import SiteLock
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, rollout
 from tests.support.samples import records

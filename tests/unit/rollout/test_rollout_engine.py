@@ -16,7 +16,7 @@ from papermill.cli import papermill
 from runbook import secrets
 from runbook._util.interactive import is_interactive
 from runbook.errors import ParameterError, RecordError
-from runbook.run.rollout.kernels.engine import RunbookEngine, parameters_of, refuse_unknown
+from runbook.run.kernels.engine import RunbookEngine, parameters_of, refuse_unknown
 from tests.support.running.notebook_runs import SITE, chapters, kernel_environment
 
 pytestmark = pytest.mark.slow

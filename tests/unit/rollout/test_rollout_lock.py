@@ -17,10 +17,10 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import LockHeld, LockUnavailable
-from runbook.run.rollout.locks import lock, lock_files
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.lock import SiteLock
-from runbook.run.rollout.locks.lock_files import holder_of, read_holder
+from runbook.run.locks import lock, lock_files
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.lock import SiteLock
+from runbook.run.locks.lock_files import holder_of, read_holder
 from runbook.site import Site
 from tests.support.needs import needs_root
 
@@ -30,8 +30,8 @@ THEIRS = Holder.here("theirs")
 OTHER = """
 import sys
 from runbook.errors import LockHeld
-from runbook.run.rollout.locks.holder import Holder
-from runbook.run.rollout.locks.lock import SiteLock
+from runbook.run.locks.holder import Holder
+from runbook.run.locks.lock import SiteLock
 from runbook.site import Site
 site = Site.load(sys.argv[1])
 print("ready", flush=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import ParameterError
-from runbook.run.rollout.notebooks import Notebook, choose, notebooks_in
+from runbook.run.notebooks import Notebook, choose, notebooks_in
 
 CHAPTERS = tuple(Notebook(Path(f"{number:02}_chapter.ipynb")) for number in (0, 1, 2, 3, 5))
 

@@ -14,10 +14,10 @@ from rich.console import Console
 from runbook.engine.typed_events import TypedEvent, decode
 from runbook.records import journal
 from runbook.records.journal import Entry, Journal
-from runbook.run.rollout import progress
-from runbook.run.rollout.progress import Board, Channel, PlainProgress, ProgressServer
-from runbook.run.rollout.progress.channel import Paused
-from runbook.run.rollout.progress.lines import BriefLines, line_of
+from runbook.run import progress
+from runbook.run.progress import Board, Channel, PlainProgress, ProgressServer
+from runbook.run.progress.channel import Paused
+from runbook.run.progress.lines import BriefLines, line_of
 
 STARTED = {"event": "chapter_started", "chapter": "01", "section": None, "title": "ZooKeeper", "mode": "apply"}
 FINISHED = {**STARTED, "event": "chapter_finished", "outcome": "changed", "seconds": 1.0}
@@ -259,7 +259,7 @@ def test_a_brief_log_has_a_line_for_a_chapter_and_for_a_change_on_any_number_of_
 
 
 def test_a_long_section_logs_its_changes_before_it_ends(monkeypatch):
-    monkeypatch.setattr("runbook.run.rollout.progress.lines.HELD", 0)
+    monkeypatch.setattr("runbook.run.progress.lines.HELD", 0)
     (line,) = BriefLines(["node1"])(decode({**STEP, "status": "changed"}))
     assert line.plain == "  changed: node1: service zookeeper"
 

@@ -20,7 +20,7 @@ from runbook.engine.modes import Mode
 from runbook.records import journal, record
 from runbook.records.statement import VERIFICATION, derive
 from runbook.records.verification import verify
-from runbook.run.rollout.locks.lock_files import holder_of
+from runbook.run.locks.lock_files import holder_of
 from runbook.run.rollout.request import RolloutRequest
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of

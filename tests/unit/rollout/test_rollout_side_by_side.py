@@ -27,9 +27,10 @@ from runbook.engine.typed_events import decode
 from runbook.errors import RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
-from runbook.run.rollout import progress, side_by_side
-from runbook.run.rollout.kernels import fork_server
-from runbook.run.rollout.notebooks import notebooks_in
+from runbook.run import progress
+from runbook.run.kernels import fork_server
+from runbook.run.notebooks import notebooks_in
+from runbook.run.rollout import side_by_side
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of, notebook
 

@@ -17,7 +17,7 @@ from runbook.errors import LockHeld
 from runbook.records import record
 from runbook.records.verification import verify
 from runbook.run.chapter import Chapter
-from runbook.run.rollout.locks.lock_files import holder_of
+from runbook.run.locks.lock_files import holder_of
 from runbook.site import Site
 from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, kernels_of
 

@@ -10,10 +10,10 @@ from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
 from runbook.engine.targets import Limit, Targets
 from runbook.errors import ParameterError
-from runbook.run.rollout.notebooks import Notebook
-from runbook.run.rollout.resuming import scope
-from runbook.run.rollout.resuming.interval import Span
-from runbook.run.rollout.resuming.scope import Completed, Scope
+from runbook.run.notebooks import Notebook
+from runbook.run.resuming import scope
+from runbook.run.resuming.interval import Span
+from runbook.run.resuming.scope import Completed, Scope
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.syslog.steps import ROLES as SYSLOG_ROLES
 from runbook.site import Site

@@ -27,11 +27,11 @@ from runbook.hosts.facts.files import FileText
 from runbook.hosts.ssh.state_directory import Upload
 from runbook.records import journal
 from runbook.run.chapter import Chapter, section
-from runbook.run.rollout.notebooks import Notebook
-from runbook.run.rollout.resuming.interval import Span
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.notebooks import Notebook
+from runbook.run.resuming.interval import Span
+from runbook.run.resuming.scope import Scope
 from runbook.run.rollout.side_by_side import SHIPPED, is_shipped
-from runbook.run.rollout.supervision import Terms, supervising
+from runbook.run.supervision import Terms, supervising
 from runbook.site import Site
 from runbook.steps import Lines
 from runbook.views.findings import Finding, Severity

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from ipykernel.kernelapp import IPKernelApp
 
-from runbook.run.rollout.kernels import stopping
+from runbook.run.kernels import stopping
 
 
 @pytest.fixture

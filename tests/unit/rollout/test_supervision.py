@@ -11,10 +11,10 @@ from runbook._util.concurrency import run_concurrently
 from runbook.engine.changing import begin_change
 from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import journal
+from runbook.run import supervision
 from runbook.run.chapter import Chapter
-from runbook.run.rollout import supervision
-from runbook.run.rollout.locks.lock import SiteLock
-from runbook.run.rollout.supervision import Supervisor, Terms, supervising
+from runbook.run.locks.lock import SiteLock
+from runbook.run.supervision import Supervisor, Terms, supervising
 from tests.support.running.notebook_runs import SITE
 
 

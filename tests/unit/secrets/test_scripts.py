@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nbformat.v4 import new_code_cell, new_notebook, new_output
 
-from runbook.run.rollout.masking import serialize
+from runbook.run.cells.masking import serialize
 from runbook.secrets import literals, mask
 from runbook.secrets.cells import GUARD, mask_cell
 from runbook.secrets.masking import has_secret_syntax

@@ -17,7 +17,7 @@ from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.system import Platform
 from runbook.records.summary import Summary
 from runbook.run.chapter import Chapter
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming.scope import Scope
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.common.systems import require_systemd
 from runbook.services.mesos.client import MesosMaster

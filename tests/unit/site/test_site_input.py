@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from runbook.cli import main
 from runbook.engine.hosts import Hosts
 from runbook.errors import ParameterError, Problem
-from runbook.run.rollout.notebooks import Notebook, choose
+from runbook.run.notebooks import Notebook, choose
 from runbook.services.marathon.definitions import app_from_file
 from runbook.site import GATES, Site
 

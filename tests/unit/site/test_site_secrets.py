@@ -11,7 +11,7 @@ from runbook.cli import main
 from runbook.errors import ParameterError
 from runbook.overview import preflight
 from runbook.run.chapter import Chapter
-from runbook.run.running.opening import load_site
+from runbook.run.open_chapter.opening import load_site
 from runbook.secrets import redact
 from runbook.site import Site
 from runbook.site.rollout_secrets import check_rollout_secrets

@@ -22,9 +22,9 @@ from runbook.records import notebook_outputs, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Journal
 from runbook.run import chapter as chapter_module
-from runbook.run.rollout.parameter_cells import with_values
-from runbook.run.rollout.recording import Recording
-from runbook.run.running.run import ChapterRun
+from runbook.run.cells.parameter_cells import with_values
+from runbook.run.open_chapter.run import ChapterRun
+from runbook.run.recording import Recording
 from runbook.run.workspace import copies, settings, state
 from runbook.run.workspace.server import serve
 from runbook.secrets import register
@@ -49,7 +49,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The record of a workspace with three chapters, which this process continues like a kernel of JupyterLab."""
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
     monkeypatch.setattr("runbook.run.launcher.is_interactive", lambda: True)
-    monkeypatch.setattr("runbook.run.running.opening.injected_names", list)
+    monkeypatch.setattr("runbook.run.open_chapter.opening.injected_names", list)
     site = Site.load(SITE)
     recording = Recording.open(site, Mode.APPLY, tmp_path / "outputs", print, takes_lock=False)
     originals = chapters(tmp_path / "notebooks", "nothing_to_do", "changes", "fails")

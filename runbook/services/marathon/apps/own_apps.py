@@ -17,7 +17,7 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming.scope import Scope
 from runbook.services.marathon.apps.completeness import (
     app_state,
     is_complete,

@@ -15,7 +15,7 @@ from runbook.engine.change import Change
 from runbook.errors import RecordError, StepFailed
 from runbook.events import emit
 from runbook.records import journal, record
-from runbook.run.running.run import ChapterRun
+from runbook.run.open_chapter.run import ChapterRun
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App
 

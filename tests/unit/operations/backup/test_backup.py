@@ -46,10 +46,10 @@ from runbook.operations.cluster_check import backups
 from runbook.records import journal, record
 from runbook.records.history import History
 from runbook.records.section_history import SectionHistory
-from runbook.run.rollout.approvals.approving import Approving
-from runbook.run.rollout.approvals.reviewed_plan import ReviewedPlan
+from runbook.run.approvals.approving import Approving
+from runbook.run.approvals.reviewed_plan import ReviewedPlan
 from runbook.run.rollout.request import RolloutRequest
-from runbook.run.rollout.supervision import Supervisor, Terms
+from runbook.run.supervision import Supervisor, Terms
 from runbook.site import Site, settings
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores

@@ -19,7 +19,7 @@ from runbook.engine.outcomes import Outcome
 from runbook.engine.results import ApplyResult
 from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, EndpointUnreachable, ParameterError
 from runbook.records import journal
-from runbook.run.rollout.resuming import scope
+from runbook.run.resuming import scope
 from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.instances.checks import MarathonFramework

@@ -31,11 +31,11 @@ from runbook.errors import (
 from runbook.hosts.facts import Found, Missing, Unknown
 from runbook.records import closing, journal, record
 from runbook.records.history import History
-from runbook.run.rollout.notebooks import hashes, sources
-from runbook.run.rollout.resuming import scope
-from runbook.run.rollout.resuming.attempts import Resumption
-from runbook.run.rollout.resuming.interval import Span
-from runbook.run.rollout.resuming.left_out import apps_left_out
+from runbook.run.notebooks import hashes, sources
+from runbook.run.resuming import scope
+from runbook.run.resuming.attempts import Resumption
+from runbook.run.resuming.interval import Span
+from runbook.run.resuming.left_out import apps_left_out
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.capacity import ClusterCapacity

@@ -13,8 +13,8 @@ from runbook.hosts.facts.system import ProgramVersion
 from runbook.overview import preflight
 from runbook.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, versions
 from runbook.overview.preflight import Preflight
-from runbook.run.rollout.resuming import scope
-from runbook.run.rollout.resuming.scope import Scope
+from runbook.run.resuming import scope
+from runbook.run.resuming.scope import Scope
 from runbook.views.findings import Finding, Severity
 from tests.support.models.docker import HUNG, add_container, running_docker, silenced, without_docker
 from tests.support.models.host import ModelHost

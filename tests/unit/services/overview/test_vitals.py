@@ -30,8 +30,8 @@ from runbook.overview.open_changes import find_running_apply
 from runbook.overview.parts import PartStatus
 from runbook.overview.status import ClusterStatus, _doubt_rows_of_dead_hosts
 from runbook.overview.vitals import Vitals
-from runbook.run.rollout.locks.holder import HOST_FILE, Holder
-from runbook.run.rollout.locks.lock import SiteLock
+from runbook.run.locks.holder import HOST_FILE, Holder
+from runbook.run.locks.lock import SiteLock
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
 from runbook.services.platform.rules.access import UNREACHABLE

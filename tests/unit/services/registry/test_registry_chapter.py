@@ -8,7 +8,7 @@ import pytest
 
 from runbook.engine.modes import Status
 from runbook.errors import ChapterFailed, CheckFailed, EndpointUnreachable, GateRefused, ParameterError
-from runbook.run.running.run import ChapterRun
+from runbook.run.open_chapter.run import ChapterRun
 from runbook.services.registry import Registry, chapter
 from runbook.services.registry.chapter import RegistryChapter
 from tests.support.doubles.registry import FakeRegistry

@@ -1,0 +1,107 @@
+"""Validate a notebook's parameters and load its site, before the chapter has a lock or a record."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from IPython.core.getipython import get_ipython
+
+from runbook import output
+from runbook._util.interactive import is_interactive
+from runbook._util.names import unknown
+from runbook._util.paths import from_notebook
+from runbook.engine.modes import Mode
+from runbook.errors import ParameterError, Problem
+from runbook.run.open_chapter.inputs import refuse_ended_run
+from runbook.site import Site
+from runbook.site.arguments import NOTEBOOK
+from runbook.site.own import sections_of
+from runbook.site.rollout_secrets import register_secrets
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
+
+
+def load_site(kind: type[Chapter], site_file: str | Path) -> Site:
+    """Return the site of a parameter file, and mask all its secrets from now on.
+
+    Raises ParameterError if it lacks what this kind of chapter needs, and OutdatedInput in the notebook of a record.
+    """
+    refuse_ended_run()
+    site = Site.load(from_notebook(site_file))
+    if missing := site.lacking(kind.number, kind.needs):
+        raise ParameterError(missing)
+    site.check_secrets({kind.number})
+    register_secrets(site)
+    output.keep_all()
+    for declared in sections_of(kind):
+        declared.of(site)  # validates that section of `own`
+    return site
+
+
+def notebook_problems(mode: object, active_checks: object, accepted: frozenset[str]) -> list[Problem]:
+    """Return a problem for each invalid value, and for each parameter of the notebook that is not `accepted`."""
+    problems = []
+    if mode not in list(Mode):
+        problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
+    problems += _validate_boolean("active_checks", active_checks)
+    if not is_interactive():
+        problems += unknown(injected_names(), accepted, NOTEBOOK)
+    return problems
+
+
+def option_problems(options: Mapping[str, object]) -> list[Problem]:
+    """Return a problem for an invalid `approve_all` or `reason` among the options that were given."""
+    problems = _validate_boolean("approve_all", options.get("approve_all", False))
+    reason = options.get("reason", "")
+    if not _is_text(reason):
+        hint = "put it in quotes; with papermill, pass it with -r instead of -p"
+        problems.append(Problem(NOTEBOOK, 0, "reason", f"expected text, got {type(reason).__name__}", hint))
+    return problems
+
+
+def _validate_boolean(name: str, value: object) -> list[Problem]:
+    if isinstance(value, bool):
+        return []
+    hint = "use True or False, with the capital letter and without quotes"
+    return [Problem(NOTEBOOK, 0, name, f"expected true or false, got {value!r}", hint)]
+
+
+def reason_text(reason: object) -> str:
+    """Return a reason as it is recorded; empty if there is none."""
+    if not _is_text(reason):
+        return ""
+    return str(reason).strip()
+
+
+def _is_text(value: object) -> bool:
+    """Return whether a value is text or a number: papermill reads `-p reason 4711` as a number."""
+    return isinstance(value, str | int | float) and not isinstance(value, bool)
+
+
+def injected_names() -> list[str]:
+    """Return the names of plain values in the namespace of the notebook.
+
+    When a chapter is opened, the cells before it have only bound its parameters and imports. Any other plain value was
+    injected by papermill, which only warns about parameters that a notebook does not have.
+    """
+    values = _read_plain_values()
+    # For `open`, None is the same as leaving these out. A YAML key without a value gives it.
+    absent = {name for name in ("approve_all", "reason") if values.get(name) is None}
+    return [name for name in values if name not in absent]
+
+
+def _read_plain_values() -> dict[str, Any]:
+    """Return the plain values in the namespace of the notebook, by their names."""
+    shell = get_ipython()
+    if shell is None:
+        return {}
+    return {
+        name: value
+        for name, value in shell.user_ns.items()
+        if isinstance(value, str | int | float | list | dict | tuple | None)
+        and name not in shell.user_ns_hidden
+        and not name.startswith("_")
+    }

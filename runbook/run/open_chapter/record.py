@@ -1,0 +1,230 @@
+"""An open chapter's part of a record, and its hold on the lock of the cluster."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from runbook import events, output
+from runbook._util.paths import upwards
+from runbook._util.stdio import print_note, write_to_terminal
+from runbook.engine import changing, outcomes
+from runbook.engine.modes import Status
+from runbook.engine.outcomes import Outcome
+from runbook.engine.typed_events import (
+    StepEvent,
+    decode,
+)
+from runbook.errors import RecordError
+from runbook.records import closing, record
+from runbook.records.event_writer import EventWriter
+from runbook.records.process import ProcessIdentity
+from runbook.run import workspace
+from runbook.run.kernels import cell_log, stopping
+from runbook.run.launcher import Launcher
+from runbook.run.open_chapter.kept_notebook import KeptNotebook
+from runbook.run.progress import Channel
+from runbook.run.recording import Recording
+from runbook.site.effects import partly_without_effect
+
+if TYPE_CHECKING:
+    from runbook.run.chapter import Chapter
+
+UNSAFE_LAUNCHER = (
+    "the program that started this kernel does not wait for a rollback: if it is stopped during a restart, the daemon "
+    "may stay down. `runbook apply` and `runbook open` wait"
+)
+_BOUNDARIES = ("section_started", "section_finished", "chapter_finished")
+
+
+class ChapterRecord:
+    """Writes a chapter's events to the journal, and keeps the display of its rollout up to date.
+
+    Creating it takes the lock, opens the record that RUNBOOK_RECORD names or else a new one, and subscribes `observe`
+    to all events. Raises LockHeld, LockUnavailable and RecordError.
+    """
+
+    def __init__(self, chapter: Chapter, launcher: Launcher, observe: Callable[[events.Event], None]) -> None:
+        output.keep_all()
+        log = None if launcher.is_rollout else cell_log.start()
+        self._is_by_hand = launcher.is_by_hand
+        self._chapter = chapter
+        self._was_interrupted = False
+        self._opened_at = time.monotonic()
+        continued = Path(os.environ[record.VARIABLE]) if record.VARIABLE in os.environ else None
+        self._workspace = workspace.chapters(continued) if continued and self._is_by_hand else None
+        self._refuse_other_site()
+        shares_record = continued is not None and not launcher.is_rollout
+        self._run = secrets.token_hex(4) if self._is_by_hand or shares_record else None
+        self._parameters = chapter.site.masked() if shares_record else None
+        self._recording = Recording.open(
+            chapter.site,
+            chapter.mode,
+            upwards("outputs"),
+            print_note,
+            continued=continued,
+            takes_lock=chapter.takes_lock,
+            chapter=f"{chapter.number} {chapter.title}",
+        )
+        self.directory = self._recording.directory
+        self._notebook = KeptNotebook(chapter, log, self.directory, self._run) if log else None
+        if continued is None:
+            print(f"record: {self.directory}")
+        self._channel = Channel.of_environment()
+        self._has_begun_change = False
+        self._is_rolling_back = False
+        self._writer = EventWriter(self.directory)
+        self._unsubscribe = events.subscribe(observe)
+
+    def _refuse_other_site(self) -> None:
+        """Raise RecordError if the record of the workspace is that of another site, which would get its changes."""
+        if self._workspace is None:
+            return
+        site, recorded = self._chapter.site, self._workspace.history.opened["site"]
+        if site.name != recorded:
+            message = f"{site.file} describes the site {site.name}, but this record belongs to {recorded}"
+            raise RecordError(message, f"for that site, run: runbook open {site.file}")
+
+    def list_completed(self) -> set[str]:
+        """Return the sections that earlier runs in this workspace have completed, with this mode and parameters."""
+        if self._workspace is None:
+            return set()
+        return self._workspace.list_completed(self._chapter.number, self._chapter.mode, self._parameters)
+
+    def write_start(self) -> None:
+        """Record that the chapter has started, why, and in which process. In a workspace, add its parameters."""
+        chapter = self._chapter
+        more: dict[str, object] = {}
+        if self._parameters is not None:
+            more |= {"parameters": self._parameters, **record.parameter_source(chapter.site)}
+        if self._workspace is not None and self._workspace.was_run(chapter.number):
+            more["again"] = True
+        if chapter.reason:
+            more["reason"] = chapter.reason
+        if self._notebook is not None:
+            more["notebook"] = self._notebook.name
+        process = ProcessIdentity.here().row()
+        events.emit(event="chapter_started", title=chapter.title, mode=chapter.mode, process=process, **more)
+
+    def note_missing_chapters(self) -> None:
+        """In a workspace, note the earlier chapters that have not passed."""
+        if self._workspace is None:
+            return
+        if note := self._workspace.missing_before(self._chapter.number, self._chapter.mode):
+            self._recording.note(note)
+
+    def note_parameter_warnings(self) -> None:
+        """Record a note for each secret-like, unwritable or ineffective parameter, whose edit would pass as `ok`."""
+        site = self._chapter.site
+        notes = [
+            events.Note.warning(f"{problem.place}: {problem.field}: {problem.message}; {problem.hint}")
+            for problem in site.warnings()
+        ]
+        if not self._chapter.is_operation:
+            notes += map(events.Note, partly_without_effect(site, site.source))
+        for note in notes:
+            events.emit_note(note)
+            if self._is_by_hand:  # a rollout shows its notes at the end
+                print_note(note.marked)
+
+    def warn_of_launcher(self) -> None:
+        """Warn, before the first change, that a stop of this kernel may skip a rollback."""
+        note = events.Note.warning(UNSAFE_LAUNCHER)
+        events.emit_note(note)
+        if self._is_by_hand:
+            print_note(note.marked)
+        else:
+            write_to_terminal(f"{note.marked}\n")
+
+    def append(self, event: events.Event) -> None:
+        """Journal an event, and wake the display. Raises RecordError, unless the event may wait for room."""
+        if self._run is not None:
+            event = {**event, "run": self._run}
+        self._writer.append(event, self._recording.journal, may_wait=self._may_wait(event))
+        self._has_begun_change |= event["event"] == changing.EVENT
+        if event["event"] in ("rollback", "section_started"):
+            self._is_rolling_back = event["event"] == "rollback"
+        self._channel.wake()
+
+    def _may_wait(self, event: events.Event) -> bool:
+        """Return whether the work may go on if an event cannot be written: only to end a change, or to roll it back."""
+        if event["event"] == changing.EVENT:
+            return self._is_rolling_back
+        if event["event"] in _BOUNDARIES or event.get("own_command"):
+            return False
+        return self._has_begun_change or event["event"] == "rollback" or self._is_rolling_back
+
+    def show_progress(self, event: events.Event) -> None:
+        """Send an event to the rollout's display alone."""
+        self._channel.send(event)
+
+    def take_over_lock(self) -> None:
+        """Take the lock of a rollout that was killed, so that a rollback can end. Raises LockHeld, LockUnavailable."""
+        if self._chapter.takes_lock:
+            self._recording.take_over_lock()
+
+    def check_lock(self, host: str) -> None:
+        """Raise LockHeld if another apply has taken the lock. `host` names the host or service to be changed."""
+        self._recording.check_lock(host)
+
+    def write_end(self, outcome: Outcome, **more: object) -> None:
+        """Record the chapter's outcome, with those of the further fields that are not None."""
+        chapter = self._chapter
+        seconds = round(time.monotonic() - self._opened_at, 3)
+        fields = {name: value for name, value in more.items() if value is not None}
+        events.emit(
+            event="chapter_finished", title=chapter.title, mode=chapter.mode, outcome=outcome, seconds=seconds, **fields
+        )
+
+    def write_interruption(self, reason: str) -> None:
+        """Record that the chapter has stopped at a safe point, and has rolled back what it could."""
+        events.emit(event="interrupted", reason=reason)
+        self._was_interrupted = True
+
+    def keep_notebook(self, shown: object, *, is_left: bool) -> None:
+        """Complete the run's notebook (`KeptNotebook.end`). If it cannot be written, record a warning."""
+        if self._notebook is None:
+            return
+        try:
+            self._notebook.end(shown, is_left=is_left)
+        except RecordError as error:
+            self._recording.note(events.Note.warning(f"the notebook of this run is incomplete: {error.message}"))
+
+    def close(self) -> None:
+        """Stop recording, and release the lock. Close the record if it began here, or its rollout is gone.
+
+        After an interruption, print the summary of a closed record. Raises RecordError.
+        """
+        output.report_cut()
+        self._unsubscribe()
+        self._channel.close()
+        if not self._writer.catch_up(self._recording.journal):
+            self._show_unrecorded()
+        self._recording.close()
+        if stopping.is_orphaned():
+            closing.close_as_last_process(self.directory, self._chapter.site.notify)
+        if self._was_interrupted and record.is_closed(self.directory):  # no launcher prints the summary
+            self._show_summary()
+
+    def _show_unrecorded(self) -> None:
+        """Print the results that the journal lacks. Of the steps that a host skipped for one cause, print the first."""
+        lines, causes = ["the record had no room for these results:"], set()
+        for step in map(decode, self._writer.waiting):
+            if not isinstance(step, StepEvent) or step.status is Status.OK:
+                continue
+            if step.is_omitted:
+                if (cause := (step.host, step.summary)) in causes:
+                    continue
+                causes.add(cause)
+            lines.append(f"  {step.status}: {outcomes.describe(step)}")
+        write_to_terminal("".join(f"{line}\n" for line in lines))
+
+    def _show_summary(self) -> None:
+        from runbook.run.progress.finished import Finished  # imports rich and pandas
+
+        lines = Finished(self.directory, record.history_of(self.directory), status=1).lines()
+        write_to_terminal("".join(f"{line}\n" for line in lines))
