@@ -5,16 +5,30 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from functools import partial
+from importlib.resources import files
 
+import anywidget
 import ipywidgets
+import traitlets
 
 from runbook.engine.gates.request import GateRequest
 from runbook.pages import markup
-from runbook.pages.connection import ConnectionWarning
 from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.pages.widgets import button, row, set_visible
+
+
+class ConnectionWarning(anywidget.AnyWidget):
+    """Shows `warning` while the kernel does not answer the browser."""
+
+    _esm = files(__package__).joinpath("connection.js").read_text(encoding="utf-8")
+    warning = traitlets.Unicode().tag(sync=True)
+
+    def __init__(self, warning: str) -> None:
+        super().__init__(warning=warning)
+        self.add_class("rc-connection")
+        self.on_msg(lambda *_: self.send({}))
 
 
 class SessionPanel:

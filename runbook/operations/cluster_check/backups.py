@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
 import humanize
 
-from runbook._util.wording import first, plural
+from runbook._util.wording import first, plural, size
 from runbook.cluster.causes.thresholds import Thresholds
 from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError
@@ -21,7 +23,6 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.backup.standing import RestoreStanding
-from runbook.operations.cluster_check.store_space import report_space
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
 from runbook.store.ledger import LossLedger
@@ -31,6 +32,9 @@ from runbook.views.findings import Finding, Severity
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
 PROVE = "run `runbook backup verify DIR --restore SITE`"
+_WEEK = timedelta(days=7)
+_NEARLY_FULL = 0.05
+"""With less than this share of the disk free, other programs may take the rest."""
 
 
 def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Finding]:
@@ -198,3 +202,41 @@ def _judge_age(stem: str, part: str, what: str, age: timedelta, hours: float, ev
         finding = Finding(part, f"{what} is too old", evidence, hint, Severity.WARNING, id=f"{stem}-too-old")
         return replace(finding, items=(part,), measure=age.total_seconds())
     return Finding(part, f"{what} is recent", evidence, "", Severity.OK, id=f"{stem}-recent")
+
+
+def report_space(store: Store, backups: Sequence[Backup]) -> Iterator[Finding]:
+    """Yield a warning if the disk is nearly full, or lacks the room for another week like the last one.
+
+    `backups`: those of all sites, the oldest first. What `prune` will free is not counted on.
+    """
+    disk = shutil.disk_usage(store.root)
+    needed = _measure_last_week(store, backups)
+    if disk.free >= max(needed, _NEARLY_FULL * disk.total):
+        return
+    evidence = (
+        f"{store.root}: {size(disk.free)} of {size(disk.total)} free, with {plural(len(backups), 'backup')}; "
+        f"those of the last week added {size(needed)}"
+    )
+    hint = (
+        "enlarge the disk, or lower `backups.keep`; `runbook backup prune SITE --dry-run` shows why each backup stays"
+    )
+    yield Finding(
+        "", "the disk of the backups is filling up", evidence, hint, Severity.WARNING, id="backup.store-filling"
+    )
+
+
+def _measure_last_week(store: Store, backups: Sequence[Backup]) -> int:
+    """Return the bytes on disk of the files that the last week has added. A site's first backup is no growth."""
+    dated = [backup for backup in backups if not backup.manifest.is_future]
+    sites: set[str] = set()
+    earlier: set[str] = set()
+    added: set[str] = set()
+    for backup in dated:
+        manifest = backup.manifest
+        is_recent = manifest.site in sites and manifest.started > dated[-1].manifest.started - _WEEK
+        files = added if is_recent else earlier
+        with suppress(BackupError):  # a damaged list only lowers the estimate; `verify` and `prune` report it
+            files.update(backup.stored_files())
+        sites.add(manifest.site)
+    paths = map(store.blobs.path, added - earlier)
+    return sum(path.stat().st_size for path in paths if path.exists())

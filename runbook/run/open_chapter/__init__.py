@@ -5,8 +5,8 @@
 - `inputs`: refuse a cell whose parameters have changed since the chapter was opened
 - `kept_notebook`, `notebook_text`: the notebook that a kernel keeps of its run
 - `connections`: the hosts, with the approvals and limits of this run
-- `calls`: what `@section` does around a method; `sections`: the start, the errors and the end of a section
-- `reading`: a `show_` section of a chapter that is not open
+- `calls`: what `@section` does around a method, also in a chapter that is not open;
+  `sections`: the start, the errors and the end of a section
 - `own_cells`: steps, checks and gates outside the sections
 - `resuming`: sections that are skipped, and values that outlast an attempt
 - `kept_facts`, `read_ahead`: when a chapter uses the cache of facts

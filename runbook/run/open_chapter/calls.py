@@ -11,15 +11,20 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial, update_wrapper
 from typing import Any
 
+from runbook import events
 from runbook._util.hashing import sha256
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
 from runbook.errors import HINT, RENEW, DriftFound
+from runbook.hosts.facts.cache import cache
+from runbook.hosts.ssh import routes, silence
 from runbook.run.cells import outline
 from runbook.run.live.view import LiveView
-from runbook.run.open_chapter import reading
 from runbook.run.open_chapter.run import ChapterRun
 from runbook.secrets import redact
+
+PREFIX = "show_"
+"""How the name of a section begins that only reads."""
 
 
 class SectionMethod:
@@ -63,11 +68,11 @@ class SectionMethod:
             return method()
         if run.is_included:
             return call_with_diagnosis()
-        only_reads = name.startswith(reading.PREFIX)
+        only_reads = name.startswith(PREFIX)
         if only_reads and run.is_reading:
             return method()
         if only_reads and not run.is_open:
-            return reading.read_once(run, lambda reader: self._method(reader, *args, **kwargs))
+            return read_once(run, lambda reader: self._method(reader, *args, **kwargs))
         run.refuse_closed()
         if run.itinerary.skip_unless_due(number, title, identity):
             return None
@@ -128,3 +133,23 @@ def _call_and_record_result(title: str, method: Callable[[], Any]) -> Any:
         raise
     results.record(title, result)
     return result
+
+
+def read_once(closed: ChapterRun, method: Callable[[Any], Any]) -> Any:
+    """Call `method` on a new chapter of the same class and site as `closed`, in mode `verify`. Return its result.
+
+    That chapter has kept nothing from earlier readings, and its connections are closed afterwards. Its events reach no
+    journal, even if another chapter is open. Raises what `examine_site` and `method` raise.
+    """
+    kind: Any = type(closed.chapter)
+    reader = kind(closed.declared_site, Mode.VERIFY)
+    reader.arguments = getattr(closed.chapter, "arguments", None)
+    run: ChapterRun = reader._chapter_run
+    run.is_reading = True
+    cache.close()  # another, open chapter may keep facts
+    with events.muted(), routes.borrowed(reader.site), silence.remembering():
+        try:
+            run.examine()
+            return method(reader)
+        finally:
+            reader._release()

@@ -6,7 +6,7 @@ A setting takes the way that `services.common.daemon` describes:
 
 - read: `settings` (daemon.json); compare: `running` (`docker info`); write: `writing`
 - restart: `steps.DockerService`, with `restart` (what it activates and loses) and `workload` (the containers it ends)
-- check: `checks.DockerSnapshot`; roll back: `steps.DockerUnit`
+- check: `daemon.DockerDaemon`, with `checks.DockerSnapshot`; roll back: `steps.DockerUnit`
 
 `upgrade` judges another package. `client` and `tables` show engines, containers and images; `rules` explain failures.
 """

@@ -9,6 +9,7 @@ from typing import ClassVar
 
 from runbook.cluster.causes import Area
 from runbook.cluster.causes.areas import with_needs
+from runbook.cluster.causes.diagnosis import confirmed_causes
 from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
@@ -18,7 +19,7 @@ from runbook.run.chapter import section
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.drills import distinct_settings, value_in_use
 from runbook.services.common.sections import record_unavailable, skipped
-from runbook.services.docker import checks, client, diagnose, steps, tables
+from runbook.services.docker import checks, client, steps, tables
 from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
@@ -206,7 +207,7 @@ class DockerHosts(ChapterWithApps):
     @section("5.3 findings", "Known failures")
     def show_diagnosis(self) -> Findings:
         """Look for troubles of the hosts and of Docker. The 2016 guide has no such section."""
-        return diagnose.explain(self.site, self.members)
+        return explain(self.members)
 
     # the parts
 
@@ -289,3 +290,9 @@ class DockerHosts(ChapterWithApps):
         if not running.holds:
             return running
         return probe()
+
+
+def explain(hosts: Hosts) -> Findings:
+    """Return the troubles of these hosts and of their Docker. Raises nothing."""
+    names = [host.name for host in hosts]
+    return confirmed_causes(hosts.site, hosts, (Area.HOST, Area.DOCKER), names).findings("Docker")

@@ -18,7 +18,7 @@ from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.diff import before_after
 from runbook.engine.restartable import DaemonReading
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, Step, check_name
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import SETTINGS, UNIT
@@ -29,7 +29,6 @@ from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.restart import DockerRestart
-from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.upgrade import upgrade_notes
 from runbook.services.docker.workload import REMEMBER, Workload
 from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
@@ -42,6 +41,7 @@ from runbook.services.versions.steps import gated
 from runbook.services.versions.table import Component, conflict
 from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.site.files import UNKNOWN_SHA256
+from runbook.site.values import with_tag
 from runbook.steps import Package, yum
 from runbook.steps.images import Image, familiar
 from runbook.steps.installing import DOCKER, instead_of_installing, package_manager
@@ -62,6 +62,30 @@ PATHS = (
 
 
 # the package and the service
+
+
+@dataclass(frozen=True)
+class UndeclaredImage(Image):
+    """An image that is loaded only where its tag is missing: the tag may have moved on since the backup."""
+
+    def __post_init__(self) -> None:
+        check_name(self.tag, "an image")  # `latest` is accepted: an app ran it
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        return None if self.exists_on(host) else super().plan_on(host, pending)
+
+
+def undeclared_images(site: Site, host: HostParameters) -> tuple[Image, ...]:
+    """Return the steps that load these images on a slave. Those of the site's registry are pulled from there."""
+    if (software := site.saved_software) is None or "mesos_slave" not in host.roles:
+        return ()
+    declared = {familiar(with_tag(image.tag)) for image in site.images.values()}
+    return tuple(
+        UndeclaredImage(image.tag, software.path(image), image.sha256)
+        for image in software.contents.images
+        if image.tag and image.tag not in declared and image is software.image(image.tag)
+        if not image.tag.startswith(f"{site.registry_address}/")
+    )
 
 
 @dataclass(frozen=True)

@@ -85,7 +85,7 @@ from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart,
 from runbook.services.common.drills import DrillNote, RememberedDrill
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import workload as docker_workload
-from runbook.services.docker.saved_images import undeclared_images
+from runbook.services.docker.steps import undeclared_images
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.drill_kills import note_kill
 from runbook.services.marathon.apps.recovery import CrashDrill

@@ -16,7 +16,7 @@ from click.testing import CliRunner, Result
 
 from runbook.cli import main
 from runbook.errors import BackupError
-from runbook.operations.cluster_check.store_space import report_space
+from runbook.operations.cluster_check.backups import report_space
 from runbook.records import files
 from runbook.store import Backup, Recipients, Store
 from runbook.store.attempts import RestoreAttempt

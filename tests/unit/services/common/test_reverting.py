@@ -13,7 +13,7 @@ from runbook.engine.undo.life_cycle import FormerSetting
 from runbook.hosts.facts.docker import SETTINGS
 from runbook.operations.adopt.survey import daemon_steps
 from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision, RevertibleFlags, label_of
-from runbook.services.docker.revertible import RevertibleDaemonJson
+from runbook.services.docker.daemon import RevertibleDaemonJson
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.syslog.steps import HEADER

@@ -19,7 +19,7 @@ from runbook.hosts.facts.firewall import FilterRule, FilterRules, FilterTable, N
 from runbook.hosts.facts.logs import JournalLines, LogLines
 from runbook.hosts.facts.names import Interfaces
 from runbook.services.common.rules.starting import down
-from runbook.services.docker.diagnose import explain
+from runbook.services.docker.chapter import explain
 from runbook.services.docker.rules import daemon, network, storage
 from runbook.views.findings import Finding
 from tests.support.models.cluster import ModelCluster
@@ -46,7 +46,7 @@ def failed(*log: str) -> ModelHost:
 
 def test_unreachable_host_is_the_only_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: Unknown("node1 is down", HostUnreachable("node1 is down")))
-    (finding,) = explain(site(), Hosts.of(site()).only("node1"))
+    (finding,) = explain(Hosts.of(site()).only("node1"))
     assert (finding.id, finding.evidence.splitlines()[0]) == ("host.unreachable", "node1 is down")
 
 
